@@ -1,8 +1,8 @@
 //! Decodes a repeated protobuf field of flat messages: those that hold only bytes and varints.
 
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
-use pyo3::IntoPyObjectExt;
 
 const WIRE_TYPE: u8 = 7;
 const VARINT: u8 = 0;

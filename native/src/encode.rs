@@ -5,7 +5,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::decode::take_field;
-use crate::pages::{Items, BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF};
+use crate::pages::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, Items, LEAF};
 
 const VARINT_BYTES_MAX: usize = 10;
 const WORD_BYTES: usize = 8;

@@ -92,12 +92,12 @@ pub fn percent_decode(text: &[u8]) -> String {
     let mut decoded = Vec::with_capacity(text.len());
     let mut index = 0;
     while index < text.len() {
-        if text[index] == b'%' {
-            if let (Some(high), Some(low)) = (nibble(text.get(index + 1)), nibble(text.get(index + 2))) {
-                decoded.push(high << 4 | low);
-                index += 3;
-                continue;
-            }
+        if text[index] == b'%'
+            && let (Some(high), Some(low)) = (nibble(text.get(index + 1)), nibble(text.get(index + 2)))
+        {
+            decoded.push(high << 4 | low);
+            index += 3;
+            continue;
         }
         decoded.push(text[index]);
         index += 1;

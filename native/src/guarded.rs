@@ -1,6 +1,5 @@
 //! A `try` around the whole of a Python function, including its start, where Python runs pending signal handlers.
 
-use pyo3::ffi::PyObject;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple, PyType};
@@ -19,8 +18,8 @@ impl Guarded {
 
     #[pyo3(signature = (*arguments, **options))]
     fn __call__(&self, arguments: &Bound<'_, PyTuple>, options: Option<&Bound<'_, PyDict>>) -> PyResult<Py<PyAny>> {
-        call(&self.0, arguments, options)
-            .or_else(|error| call(&self.1, &arguments.get_slice(0, 1), None).and(Err(error)))
+        let py = arguments.py();
+        self.0.call(py, arguments, options).or_else(|error| self.1.call1(py, arguments.get_slice(0, 1)).and(Err(error)))
     }
 
     fn __get__(this: Bound<'_, Self>, instance: &Bound<'_, PyAny>, _class: &Bound<'_, PyAny>) -> PyResult<Py<PyAny>> {
@@ -32,31 +31,4 @@ impl Guarded {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.0).and(visit.call(&self.1))
     }
-}
-
-/// Call Python. Before 3.14, it ends a daemon thread at exit by unwinding its stack, which would abort the process in
-/// PyO3's frames. Such a thread stops here instead, as it does in later versions.
-fn call(
-    function: &Py<PyAny>,
-    arguments: &Bound<'_, PyTuple>,
-    options: Option<&Bound<'_, PyDict>>,
-) -> PyResult<Py<PyAny>> {
-    extern "C-unwind" {
-        // The stable ABI's other name for `PyObject_Call`, which PyO3 links as a function that never unwinds.
-        fn PyEval_CallObjectWithKeywords(_: *mut PyObject, _: *mut PyObject, _: *mut PyObject) -> *mut PyObject;
-    }
-    struct StopsThread;
-    impl Drop for StopsThread {
-        fn drop(&mut self) {
-            loop {
-                std::thread::park();
-            }
-        }
-    }
-    let (options, stop) = (options.map_or(std::ptr::null_mut(), Bound::as_ptr), StopsThread);
-    // SAFETY: the thread is attached, and the objects are alive.
-    let result = unsafe { PyEval_CallObjectWithKeywords(function.as_ptr(), arguments.as_ptr(), options) };
-    std::mem::forget(stop);
-    // SAFETY: the call returns a new reference, or null with an exception set.
-    unsafe { Bound::from_owned_ptr_or_err(arguments.py(), result) }.map(Bound::unbind)
 }

@@ -7,7 +7,7 @@ use pyo3::exceptions::PyBufferError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::pages::{is_plain_leaf, Page, Tree, DEPTH_MAX, LEAF, OVERLAP_MAX};
+use crate::pages::{DEPTH_MAX, LEAF, OVERLAP_MAX, Page, Tree, is_plain_leaf};
 
 type Row<'py> = (Bound<'py, PyBytes>, Bound<'py, PyBytes>);
 

@@ -69,11 +69,13 @@ mod calls {
 
     /// Resize a mapping from `map`. After a success, nobody may use the old address.
     pub unsafe fn remap(_: &File, address: usize, old: usize, new: usize) -> io::Result<usize> {
-        mapped(libc::mremap(address as *mut _, old, new, libc::MREMAP_MAYMOVE))
+        unsafe { mapped(libc::mremap(address as *mut _, old, new, libc::MREMAP_MAYMOVE)) }
     }
 
     pub unsafe fn keep_from_children(address: *mut c_void, length: usize) {
-        libc::madvise(address, length, libc::MADV_DONTFORK);
+        unsafe {
+            libc::madvise(address, length, libc::MADV_DONTFORK);
+        }
     }
 
     /// Whether this process survives `mincore`. systemd's `SystemCallFilter=@system-service` kills the caller.

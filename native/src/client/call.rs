@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::ResponseFuture;
 use h2::{Reason, RecvStream, SendStream};
-use http::header::{HeaderMap, HeaderName, HeaderValue, CONTENT_TYPE, TE, USER_AGENT};
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE, USER_AGENT};
 use http::{Method, StatusCode, Uri, Version};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::link::{unavailable, ChannelLink, UNAVAILABLE};
-use crate::grpc::{percent_decode, Messages, Status};
+use super::link::{ChannelLink, UNAVAILABLE, unavailable};
+use crate::grpc::{Messages, Status, percent_decode};
 
 const CANCELLED: u32 = 1;
 const UNKNOWN: u32 = 2;

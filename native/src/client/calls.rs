@@ -10,12 +10,12 @@ use bytes::Bytes;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::Semaphore;
+use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use super::call::{self, Failure, Outgoing};
-use super::process::{runtime, Local};
-use super::{inherited, rpc_error, Abort, Channel};
+use super::process::{Local, runtime};
+use super::{Abort, Channel, inherited, rpc_error};
 use crate::grpc::Status;
 use crate::wake::{Bell, Wake};
 

@@ -7,12 +7,12 @@ use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{ready, Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use h2::{Ping, PingPong};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{sleep, Instant};
+use tokio::time::{Instant, sleep};
 
 pub const NO_ACK: &str = "keepalive ping failed to receive ACK within timeout";
 /// After a suspension of this process, timers fire before it has read what arrived meanwhile.

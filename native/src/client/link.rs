@@ -9,10 +9,10 @@ use bytes::Bytes;
 use h2::client::SendRequest;
 use http::uri::{Authority, Scheme};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{timeout, timeout_at, Instant};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::keep_alive::{is_rebuke, KeepAlive, Monitored, NO_ACK};
-use crate::dial::{deadline_after, DialTls, Proxies, Proxy, Target};
+use super::keep_alive::{KeepAlive, Monitored, NO_ACK, is_rebuke};
+use crate::dial::{DialTls, Proxies, Proxy, Target, deadline_after};
 use crate::error_text::words;
 use crate::grpc::Status;
 use crate::socket::Socket;
@@ -80,11 +80,7 @@ impl ChannelLink {
     }
 
     pub fn scheme(&self) -> Scheme {
-        if self.tls.is_some() {
-            Scheme::HTTPS
-        } else {
-            Scheme::HTTP
-        }
+        if self.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP }
     }
 
     fn certificates(&self) -> Option<Arc<DialTls>> {
@@ -107,10 +103,10 @@ impl ChannelLink {
                 present.sender = Some(ready.clone());
                 return Ok(ready);
             }
-        } else if seen != self.dialled.load(Ordering::SeqCst) {
-            if let Some((code, message)) = present.failure.clone() {
-                return Err(Status { code, message });
-            }
+        } else if seen != self.dialled.load(Ordering::SeqCst)
+            && let Some((code, message)) = present.failure.clone()
+        {
+            return Err(Status { code, message });
         }
         let deadline = deadline_after(Some(self.route.connect_timeout));
         let attempt = timeout_at(deadline, self.connect(deadline)).await;

@@ -29,7 +29,7 @@ use call::{Failure, Outgoing, RequestHead};
 pub use calls::Calls;
 use keep_alive::KeepAlive;
 use link::{ChannelLink, ChannelRoute, UNAVAILABLE};
-use process::{runtime, Local};
+use process::{Local, runtime};
 
 create_exception!(pyetcd._native, RpcError, PyException, "A gRPC status other than OK.");
 

@@ -1,8 +1,8 @@
 //! Key exchange over P-521, for peers that offer no other group.
 
+use p521::PublicKey;
 use p521::ecdh::EphemeralSecret;
 use p521::elliptic_curve::rand_core::OsRng;
-use p521::PublicKey;
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 

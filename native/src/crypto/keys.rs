@@ -7,9 +7,9 @@ use p256::pkcs8::EncodePrivateKey;
 use p521::ecdsa::signature::Signer as _;
 use p521::ecdsa::{DerSignature, Signature, SigningKey as Secret, VerifyingKey};
 use p521::pkcs8::DecodePrivateKey;
-use rustls::crypto::{ring, CryptoProvider, KeyProvider};
-use rustls::pki_types::{alg_id, PrivateKeyDer, PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer};
-use rustls::sign::{public_key_to_spki, CertifiedKey, Signer, SigningKey};
+use rustls::crypto::{CryptoProvider, KeyProvider, ring};
+use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer, alg_id};
+use rustls::sign::{CertifiedKey, Signer, SigningKey, public_key_to_spki};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
 use crate::pem::{self, Block};
@@ -36,12 +36,12 @@ pub fn identity(certificate: &[u8], key: &[u8], provider: &CryptoProvider) -> Re
     let kind = match own.kind {
         // ring needs primes of a multiple of 512 bits. Their product may be one bit short.
         KeyKind::Rsa { bits, .. } if !(RSA_BITS_MIN..=RSA_BITS_MAX).contains(&bits) || bits.div_ceil(2) % 512 != 0 => {
-            return Err(format!("tls: the certificate's RSA key has {bits} bits; {REMEDY}"))
+            return Err(format!("tls: the certificate's RSA key has {bits} bits; {REMEDY}"));
         }
         KeyKind::Rsa { exponent, .. } if exponent < RSA_EXPONENT_MIN => {
             return Err(format!(
                 "tls: the certificate's RSA key has the exponent {exponent}, below {RSA_EXPONENT_MIN}; {REMEDY}"
-            ))
+            ));
         }
         KeyKind::Rsa { .. } => SignatureAlgorithm::RSA,
         KeyKind::Ecdsa => SignatureAlgorithm::ECDSA,

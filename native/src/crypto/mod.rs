@@ -9,7 +9,7 @@ pub use keys::identity;
 
 use std::sync::{Arc, OnceLock};
 
-use rustls::crypto::{ring, CryptoProvider};
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::version::{TLS12, TLS13};
 use rustls::{NamedGroup, SupportedCipherSuite, SupportedProtocolVersion};
 

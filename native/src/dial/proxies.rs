@@ -114,10 +114,10 @@ impl Exception {
         if text == "*" {
             return Some(Self::All);
         }
-        if let Some((network, length)) = text.split_once('/') {
-            if let (Ok(network), Ok(length)) = (network.parse(), length.parse()) {
-                return Some(Self::Network(network, length));
-            }
+        if let Some((network, length)) = text.split_once('/')
+            && let (Ok(network), Ok(length)) = (network.parse(), length.parse())
+        {
+            return Some(Self::Network(network, length));
         }
         if let Ok(address) = text.parse() {
             return Some(Self::Address(address, None));

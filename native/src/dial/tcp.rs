@@ -5,9 +5,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use tokio::net::{lookup_host, TcpSocket, TcpStream};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinSet;
-use tokio::time::{timeout, timeout_at, Instant};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::error_text::words;
 
@@ -88,7 +88,7 @@ async fn attempt(address: SocketAddr, local: Option<IpAddr>) -> io::Result<TcpSt
 
 #[cfg(test)]
 mod tests {
-    use super::{alternate_families, SocketAddr};
+    use super::{SocketAddr, alternate_families};
 
     fn addresses(text: &str) -> Vec<SocketAddr> {
         text.split_whitespace().map(|each| SocketAddr::new(each.parse().expect("an address"), 1)).collect()

@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::Resumption;
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, Error};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
-use tokio_rustls::client::TlsStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use super::Target;
-use crate::crypto::{identity, Choice};
+use crate::crypto::{Choice, identity};
 use crate::error_text::words;
-use crate::x509::{authorities, check_not_revoked, handshake_checks, revoked, Allowed, Trusted, Usage};
+use crate::x509::{Allowed, Trusted, Usage, authorities, check_not_revoked, handshake_checks, revoked};
 
 pub struct DialTls {
     config: Arc<ClientConfig>,

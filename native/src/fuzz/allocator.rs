@@ -16,18 +16,24 @@ static ALLOCATOR: Counting = Counting;
 // SAFETY: all calls go to the system's allocator unchanged, and counting allocates nothing.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(layout.size() as isize);
-        System.alloc(layout)
+        unsafe {
+            count(layout.size() as isize);
+            System.alloc(layout)
+        }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        count(-(layout.size() as isize));
-        System.dealloc(pointer, layout);
+        unsafe {
+            count(-(layout.size() as isize));
+            System.dealloc(pointer, layout);
+        }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count(size as isize - layout.size() as isize);
-        System.realloc(pointer, layout, size)
+        unsafe {
+            count(size as isize - layout.size() as isize);
+            System.realloc(pointer, layout, size)
+        }
     }
 }
 

@@ -5,9 +5,9 @@ use std::slice::from_ref;
 use base64ct::{Base64, Encoding};
 use p256::elliptic_curve::sec1::ToEncodedPoint;
 
+use super::END;
 use super::certificates::{FORGED_CHAIN, PEM, PRIVATE_KEY, REVOCATIONS, SIGNED_CHAIN};
 use super::der::{element, from_notation, literal, nested, oid, sequence};
-use super::END;
 
 const ED25519: &str = "1.3.101.112";
 const ECDSA: &str = "1.2.840.10045.2.1";

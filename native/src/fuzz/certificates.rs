@@ -10,10 +10,10 @@ use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, UnixTime,
 };
 
-use super::{certificate_seeds, der, Cost, FuzzTarget, Input};
+use super::{Cost, FuzzTarget, Input, certificate_seeds, der};
 use crate::crypto::{identity, provider};
 use crate::pem;
-use crate::x509::{authorities, certificate_words, revoked, Allowed, Certificate, Trusted, Usage};
+use crate::x509::{Allowed, Certificate, Trusted, Usage, authorities, certificate_words, revoked};
 
 /// The constant time covers the arithmetic for one private key, or for the signatures of one chain.
 pub const TARGET: FuzzTarget = FuzzTarget {

@@ -11,11 +11,11 @@ use pyo3::buffer::PyBuffer;
 use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyBytes, PyMemoryView};
 
-use super::{records, Cost, FuzzTarget};
+use super::{Cost, FuzzTarget, records};
 use crate::encode::{branch_page, leaf_page};
 use crate::map::Map;
-use crate::pages::{branch_items, find_many, is_plain_leaf, leaf_items, overflow_of, BRANCH, LEAF};
-use crate::scans::{scan_rows, take_leaves, Scanned};
+use crate::pages::{BRANCH, LEAF, branch_items, find_many, is_plain_leaf, leaf_items, overflow_of};
+use crate::scans::{Scanned, scan_rows, take_leaves};
 
 pub const TARGET: FuzzTarget = FuzzTarget {
     name: "pages",
@@ -72,7 +72,7 @@ fn read_as_tree(py: Python<'_>, file: &[u8]) -> PyResult<()> {
     let keys: Vec<_> = keys.map(|key| PyBytes::new(py, key)).collect();
     let sums: Vec<u8> = file.chunks(PAGE_BYTES).flat_map(|page| crc32c::crc32c(page).to_ne_bytes()).collect();
     let sums = PyMemoryView::from(&PyByteArray::new(py, &sums))?.call_method1("cast", ("I",))?;
-    let found = find_many(py, &map, PAGE_BYTES, 0, keys.clone(), (file.len() % 2 == 0).then_some(&sums))?;
+    let found = find_many(py, &map, PAGE_BYTES, 0, keys.clone(), file.len().is_multiple_of(2).then_some(&sums))?;
     let scanned = scan_rows(&map, PAGE_BYTES, 0, (Vec::new(), None), 0, 0, None)?;
     let visits = (0..=pages as u64).map(|id| (id, PyBytes::new(py, b""), None)).collect();
     let used = PyByteArray::new(py, &vec![0; pages]);

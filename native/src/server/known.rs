@@ -12,7 +12,7 @@ use super::accounting::seats::Seat;
 use super::accounting::usage::FREE_BYTES;
 use super::handover::backlog::Backlog;
 use super::handover::body::{Body, CountedParts};
-use super::handover::ids::{dialled_id, is_dialled, lane_of, slot_of, LANES_MAX};
+use super::handover::ids::{LANES_MAX, dialled_id, is_dialled, lane_of, slot_of};
 use super::handover::meta::Slot;
 
 /// The loop thread's record of one call.

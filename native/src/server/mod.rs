@@ -51,7 +51,7 @@ use calls::methods::Methods;
 use handover::backlog::Backlog;
 use handover::body::{Body, SEND_MESSAGE_BYTES_MAX};
 use handover::commands::{Command, Dial, Route};
-use handover::ids::{is_dialled, LANES_MAX};
+use handover::ids::{LANES_MAX, is_dialled};
 use handover::lanes::{Lane, Lanes};
 use handover::meta::Slot;
 use handover::queues::{Event, Payload, Queues};

@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use super::accounting::limits::Limits;
 use super::accounting::refusals::Refusals;
 use super::accounting::seats::Seats;
-use super::calls::methods::Methods;
 use super::calls::Wire;
+use super::calls::methods::Methods;
 use super::handover::commands::Command;
 use super::handover::ids::is_dialled;
 use super::handover::lanes::Lane;
@@ -90,11 +90,7 @@ pub async fn run(wire: &Rc<Wire>) {
         for command in wire.queues.take_commands() {
             run_call_command(wire, &dials, command);
         }
-        if wire.is_empty() {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
+        if wire.is_empty() { Poll::Ready(()) } else { Poll::Pending }
     });
     // Connections that outlast the grace period are dropped.
     let _ = timeout(grace, emptied).await;

@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use asn1::{parse_single, BigInt, BitString, ObjectIdentifier};
+use asn1::{BigInt, BitString, ObjectIdentifier, parse_single};
 
 use super::constraints::Constraints;
-use super::layout::{require, Algorithm, Parsed, Signed, TbsCertificate, Validity};
+use super::layout::{Algorithm, Parsed, Signed, TbsCertificate, Validity, require};
 use super::names::last_common_name;
 use super::public_key::PublicKey;
 use super::time::unix;

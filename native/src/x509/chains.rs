@@ -12,15 +12,15 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use asn1::{oid, ObjectIdentifier};
+use asn1::{ObjectIdentifier, oid};
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{verify_tls13_signature_with_raw_key, WebPkiSupportedAlgorithms};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, PeerMisbehaved};
 
 use super::certificate::Certificate;
 use super::hosts::check_host;
-use super::signatures::{check_signature, BadSignature};
+use super::signatures::{BadSignature, check_signature};
 use super::time::rfc3339;
 
 /// The most signatures checked for one leaf, as in Go. Issuer names can match many candidate chains.
@@ -131,7 +131,7 @@ impl Trusted {
         check_itself(&leaf, 0, now)?;
         if let Some(host) = host {
             let expected = ServerName::from(Ipv4Addr::UNSPECIFIED); // nothing shows it
-                                                                    // This variant carries our text and makes rustls send the alert that Go sends, "bad certificate".
+            // This variant carries our text and makes rustls send the alert that Go sends, "bad certificate".
             let carrying = |words| CertificateError::NotValidForNameContext { expected, presented: vec![words] };
             check_host(&leaf, host).map_err(carrying)?;
         }

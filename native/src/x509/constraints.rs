@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use asn1::SequenceOf;
 
 use super::certificate::Certificate;
-use super::layout::{require, GeneralName, Malformed, NameConstraints, Parsed, Subtree};
+use super::layout::{GeneralName, Malformed, NameConstraints, Parsed, Subtree, require};
 use super::names::{ascii, is_domain, mailbox, uri_host};
 use super::networks::{self, Network};
 

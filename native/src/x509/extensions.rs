@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
-use asn1::{oid, parse_single, BitString, ObjectIdentifier, SequenceOf};
+use asn1::{BitString, ObjectIdentifier, SequenceOf, oid, parse_single};
 
 use super::certificate::Certificate;
 use super::constraints::Constraints;
 use super::layout::{
-    require, AccessDescription, AuthorityKeyId, BasicConstraints, DistributionPoint, Extension, Extensions,
-    GeneralName, Malformed, Oid, Parsed, Policy, PolicyConstraints, PolicyMapping,
+    AccessDescription, AuthorityKeyId, BasicConstraints, DistributionPoint, Extension, Extensions, GeneralName,
+    Malformed, Oid, Parsed, Policy, PolicyConstraints, PolicyMapping, require,
 };
 use super::names::{address, ascii, uri_host};
 

@@ -19,7 +19,7 @@ pub use allowed::Allowed;
 pub use authorities::{authorities, authority_certificates};
 pub use certificate::Certificate;
 pub(crate) use chains::handshake_checks;
-pub use chains::{certificate_words, check_handshake, Trusted, Usage};
+pub use chains::{Trusted, Usage, certificate_words, check_handshake};
 pub use hosts::is_host_name;
 pub use layout::EcPrivateKey;
 pub use public_key::{KeyKind, RSA_BITS_MIN};

@@ -6,7 +6,7 @@ use asn1::{
     BMPString, IA5String, NumericString, ObjectIdentifier, PrintableString, SimpleAsn1Readable, Tag, Tlv, Utf8String,
 };
 
-use super::layout::{require, Malformed, Name, Parsed};
+use super::layout::{Malformed, Name, Parsed, require};
 
 const COMMON_NAME: ObjectIdentifier = asn1::oid!(2, 5, 4, 3);
 const T61_STRING: Tag = Tag::primitive(0x14);
@@ -38,12 +38,12 @@ fn text(value: Tlv<'_>) -> Parsed<String> {
         T61_STRING => Ok(value.data().iter().copied().map(char::from).collect()),
         BMPString::TAG => {
             let bytes = value.parse::<BMPString<'_>>()?.as_utf16_be_bytes();
-            let units = bytes.strip_suffix(&[0, 0]).unwrap_or(bytes).chunks_exact(2);
+            let (units, _) = bytes.strip_suffix(&[0, 0]).unwrap_or(bytes).as_chunks();
             let character = |unit| match unit {
                 0xfdd0..=0xfdef | 0xfffe.. => None,
                 _ => char::from_u32(u32::from(unit)),
             };
-            units.map(|unit| character(u16::from_be_bytes([unit[0], unit[1]])).ok_or(Malformed)).collect()
+            units.iter().map(|&unit| character(u16::from_be_bytes(unit)).ok_or(Malformed)).collect()
         }
         _ => Err(Malformed),
     }

@@ -1,9 +1,9 @@
 //! Checks that a certificate's public key is well-formed, and tells whether we use keys of its kind and size.
 
-use asn1::{oid, parse_single, BigInt, ObjectIdentifier, Tlv};
+use asn1::{BigInt, ObjectIdentifier, Tlv, oid, parse_single};
 
 use super::certificate::whole_bytes;
-use super::layout::{require, Algorithm, DsaParameters, Malformed, Oid, Parsed, PublicKeyInfo, RsaKey};
+use super::layout::{Algorithm, DsaParameters, Malformed, Oid, Parsed, PublicKeyInfo, RsaKey, require};
 
 /// Shorter keys are insecure. Go accepts 1024 bits, but ring and most OpenSSL installations do not.
 pub const RSA_BITS_MIN: usize = 2048;

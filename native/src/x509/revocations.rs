@@ -6,11 +6,11 @@ use std::collections::HashSet;
 
 use rustls::pki_types::CertificateDer;
 
-use asn1::{oid, parse_single, strip_tlv, BigInt, Enumerated, ObjectIdentifier, Sequence};
+use asn1::{BigInt, Enumerated, ObjectIdentifier, Sequence, oid, parse_single, strip_tlv};
 
 use super::certificate::magnitude;
-use super::extensions::{check_hint, AUTHORITY_KEY_ID};
-use super::layout::{require, Algorithm, AuthorityKeyId, Parsed, Signed, TbsCertList};
+use super::extensions::{AUTHORITY_KEY_ID, check_hint};
+use super::layout::{Algorithm, AuthorityKeyId, Parsed, Signed, TbsCertList, require};
 use super::names::last_common_name;
 use crate::pem;
 

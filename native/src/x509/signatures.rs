@@ -1,7 +1,7 @@
 //! Verifies certificate signatures and rejects weak algorithms.
 
-use asn1::{oid, parse_single, ObjectIdentifier};
-use rustls::pki_types::{alg_id, AlgorithmIdentifier, SignatureVerificationAlgorithm};
+use asn1::{ObjectIdentifier, oid, parse_single};
+use rustls::pki_types::{AlgorithmIdentifier, SignatureVerificationAlgorithm, alg_id};
 
 use super::certificate::Certificate;
 use super::layout::{Algorithm, PssParameters};

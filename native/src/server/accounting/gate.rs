@@ -4,16 +4,16 @@
 //! The connections of all lanes queue here, first come, first served. The head of a queue waits no longer than
 //! `WAIT_MAX`, so one request goes on even if others are never answered.
 
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::time::{timeout, Instant};
+use tokio::time::{Instant, timeout};
 
 use super::seats::{Seat, Seats};
-use super::usage::{Gauge, Portion, Totals, LIGHT_BYTES};
+use super::usage::{Gauge, LIGHT_BYTES, Portion, Totals};
 
 /// The receive window of an HTTP/2 connection: what a client may have sent before it learns that it must wait.
 pub const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;

@@ -172,11 +172,7 @@ impl Seats {
 
     /// Whether the connection has been idle since `cutoff`. With `calls_make_way`, it only has to be that old.
     fn may_evict(&self, seat: &Seat, cutoff: u64) -> bool {
-        if self.calls_make_way {
-            seat.admitted <= cutoff
-        } else {
-            seat.idle_since() <= cutoff
-        }
+        if self.calls_make_way { seat.admitted <= cutoff } else { seat.idle_since() <= cutoff }
     }
 
     /// Close the connection that holds most memory, if the total is still exceeded.

@@ -4,8 +4,8 @@
 //! clients that do not wait.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -95,11 +95,7 @@ impl Gauge {
 
 /// What a gauge that holds `own` bytes adds to `Gauge::heavy`.
 fn heavy_bytes(own: usize) -> usize {
-    if own > LIGHT_BYTES {
-        own
-    } else {
-        0
-    }
+    if own > LIGHT_BYTES { own } else { 0 }
 }
 
 /// Bytes that count in a gauge until this value is dropped.
@@ -145,11 +141,7 @@ pub struct Gauges {
 impl Gauges {
     /// The gauge that counts a message of this size.
     pub fn of_size(&self, bytes: usize) -> &Arc<Gauge> {
-        if bytes > SMALL_BYTES {
-            &self.large
-        } else {
-            &self.small
-        }
+        if bytes > SMALL_BYTES { &self.large } else { &self.small }
     }
 
     pub fn own(&self) -> usize {

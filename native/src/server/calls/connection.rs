@@ -2,8 +2,8 @@
 
 use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
 
@@ -88,10 +88,11 @@ impl Connection {
     /// The metadata of a request, or None if a header is invalid.
     pub fn slot_for(&self, head: &Head, counts: &Counts) -> Option<Arc<Slot>> {
         let mut last = self.slot.borrow_mut();
-        if let Some(slot) = &*last {
-            if slot.came_as.1 == head.common && slot.came_as.0 == head.authority {
-                return Some(slot.clone());
-            }
+        if let Some(slot) = &*last
+            && slot.came_as.1 == head.common
+            && slot.came_as.0 == head.authority
+        {
+            return Some(slot.clone());
         }
         let headers = head.common_headers()?;
         let host = headers.get(http::header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();

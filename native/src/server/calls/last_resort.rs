@@ -6,10 +6,10 @@
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use tokio::time::{sleep, Instant};
+use tokio::time::{Instant, sleep};
 
-use super::connection::Connection;
 use super::Wire;
+use super::connection::Connection;
 use crate::grpc::{self, Status};
 use crate::server::accounting::gate;
 use crate::server::accounting::usage::FREE_BYTES;

@@ -17,8 +17,8 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ use slab::Slab;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use crate::grpc::{self, Status, MESSAGE_HEADER_BYTES};
+use crate::grpc::{self, MESSAGE_HEADER_BYTES, Status};
 use crate::server::accounting::counts::Counts;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::refusals::Refusals;
@@ -37,12 +37,12 @@ use crate::server::accounting::seats::{Charge, Seats};
 use crate::server::accounting::usage::Portion;
 use crate::server::clock;
 use crate::server::handover::backlog::Backlog;
-use crate::server::handover::body::{message_header, Body, SEND_MESSAGE_BYTES_MAX};
+use crate::server::handover::body::{Body, SEND_MESSAGE_BYTES_MAX, message_header};
 use crate::server::handover::ids::{served_id, slot_of};
 use crate::server::handover::lanes::Lane;
 use crate::server::handover::meta::{Description, Slot};
 use crate::server::handover::panics;
-use crate::server::handover::queues::{Event, Payload, Queues, CANCEL, HALF_CLOSE, MESSAGE};
+use crate::server::handover::queues::{CANCEL, Event, HALF_CLOSE, MESSAGE, Payload, Queues};
 use crate::server::http2::flow::End;
 use crate::server::http2::frames::Reason;
 use connection::Connection;
@@ -577,10 +577,10 @@ impl Wire {
     }
 
     pub fn consumed(&self, id: u64, bytes: usize, kept: usize) {
-        if let Some(call) = self.find(id) {
-            if let Some(ahead) = &call.ahead {
-                ahead.consumed(bytes, kept);
-            }
+        if let Some(call) = self.find(id)
+            && let Some(ahead) = &call.ahead
+        {
+            ahead.consumed(bytes, kept);
         }
     }
 

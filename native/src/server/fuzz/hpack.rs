@@ -4,8 +4,8 @@
 
 use bytes::BytesMut;
 
-use crate::fuzz::{Cost, FuzzTarget, Input, END};
-use crate::server::http2::hpack::{Decoder, Encoder, DYNAMIC, ENTRY_BYTES, TABLE_BYTES_MAX};
+use crate::fuzz::{Cost, END, FuzzTarget, Input};
+use crate::server::http2::hpack::{DYNAMIC, Decoder, ENTRY_BYTES, Encoder, TABLE_BYTES_MAX};
 
 pub const TARGET: FuzzTarget = FuzzTarget {
     name: "hpack",

@@ -7,23 +7,23 @@ use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use flate2::write::GzEncoder;
 use flate2::Compression;
-use tokio::io::{duplex, DuplexStream};
+use flate2::write::GzEncoder;
+use tokio::io::{DuplexStream, duplex};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::spawn_local;
 use tokio::time::advance;
 
 use super::application::{self, Application};
-use super::client::{settle, Client};
-use crate::fuzz::{Cost, FuzzTarget, Input, END};
+use super::client::{Client, settle};
+use crate::fuzz::{Cost, END, FuzzTarget, Input};
 use crate::server::accounting::counts::Counts;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::seats::Seats;
 use crate::server::accounting::usage::Peer;
+use crate::server::calls::Wire;
 use crate::server::calls::connection::Connection;
 use crate::server::calls::methods::Methods;
-use crate::server::calls::Wire;
 use crate::server::handover::commands::Command;
 use crate::server::handover::lanes::Lane;
 use crate::server::handover::queues::Queues;

@@ -26,11 +26,7 @@ pub fn slot_of(id: u64) -> usize {
 }
 
 pub fn lane_of(id: u64) -> usize {
-    if is_dialled(id) {
-        0
-    } else {
-        place_of(id) % LANES_MAX
-    }
+    if is_dialled(id) { 0 } else { place_of(id) % LANES_MAX }
 }
 
 pub fn dialled_id(count: u64) -> u64 {

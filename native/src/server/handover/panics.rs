@@ -1,13 +1,13 @@
 //! Keeps a panic on the wire's thread from ending more than the work that caused it, and reports it to Python.
 
-use std::future::{poll_fn, Future};
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::Poll;
 
 use bytes::Bytes;
 
-use super::queues::{Event, Payload, Queues, PANICKED};
+use super::queues::{Event, PANICKED, Payload, Queues};
 
 /// Run `work`. Returns None if it has panicked; the caller must then end what it worked on.
 pub fn contain<T>(queues: &Queues, work: impl FnOnce() -> T) -> Option<T> {

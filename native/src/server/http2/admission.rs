@@ -15,8 +15,8 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use super::reader::Reader;
 use super::session::Session;
 use crate::server::accounting::gate::{self, RESERVED_FOR, SILENCE};
 use crate::server::accounting::seats::Seat;
-use crate::server::accounting::usage::{Portion, FREE_BYTES, LIGHT_BYTES, SMALL_BYTES};
+use crate::server::accounting::usage::{FREE_BYTES, LIGHT_BYTES, Portion, SMALL_BYTES};
 
 /// After so long without a byte of the admitted messages, a PING asks whether their client has stopped too.
 const STALL: Duration = Duration::from_millis(100);

@@ -8,14 +8,14 @@
 use std::sync::Arc;
 
 use bytes::BufMut;
-use http::header::{HeaderMap, CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::StatusCode;
+use http::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
 
 use super::flow::{End, Flow};
-use super::frames::{self, Reason, END_HEADERS, END_STREAM, HEADER_BYTES, PAYLOAD_BYTES_MAX};
+use super::frames::{self, END_HEADERS, END_STREAM, HEADER_BYTES, PAYLOAD_BYTES_MAX, Reason};
 use super::hpack::Encoder;
 use super::session::Session;
-use crate::grpc::{percent_encode, Status};
+use crate::grpc::{Status, percent_encode};
 use crate::server::accounting::seats::Charge;
 use crate::server::handover::backlog::Backlog;
 use crate::server::handover::body::Body;

@@ -145,11 +145,7 @@ fn text<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, Undecodable> {
     let length = number(block, 7)?;
     let (bytes, rest) = block.split_at_checked(length).ok_or(Undecodable)?;
     *block = rest;
-    if is_coded {
-        huffman::decode(bytes).map(Cow::Owned).ok_or(Undecodable)
-    } else {
-        Ok(Cow::Borrowed(bytes))
-    }
+    if is_coded { huffman::decode(bytes).map(Cow::Owned).ok_or(Undecodable) } else { Ok(Cow::Borrowed(bytes)) }
 }
 
 const GRPC_CONTENT: &[u8] = b"application/grpc";

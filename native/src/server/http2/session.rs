@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::admission::Admission;
 use super::budget::Budget;
 use super::flow::Flow;
-use super::frames::{self, Fault, Frame, Reason, ACK, END_HEADERS, END_STREAM};
+use super::frames::{self, ACK, END_HEADERS, END_STREAM, Fault, Frame, Reason};
 use super::head::Head;
 use super::hpack::{Decoder, Encoder};
 use super::pings::Pings;
@@ -28,7 +28,7 @@ use super::reader::Reader;
 use crate::server::accounting::gate::CONNECTION_WINDOW_BYTES;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::seats::{Charge, Seat};
-use crate::server::accounting::usage::{Portion, FREE_BYTES, SMALL_BYTES};
+use crate::server::accounting::usage::{FREE_BYTES, Portion, SMALL_BYTES};
 use crate::server::transport::io::Core;
 
 /// Our receive window for one stream. A port that can narrow it has twice as much, which takes any usual request.
@@ -262,11 +262,7 @@ impl Session {
 
     /// When we began to wait for the first frame or for the rest of a header block, if we are waiting.
     pub fn unfinished_since(&self, started: Instant) -> Option<Instant> {
-        if self.began {
-            self.block.as_ref().map(|block| block.since)
-        } else {
-            Some(started)
-        }
+        if self.began { self.block.as_ref().map(|block| block.since) } else { Some(started) }
     }
 
     pub fn ask_for_life(&mut self) {
@@ -536,7 +532,7 @@ impl Session {
     }
 
     fn headers<'a>(&mut self, frame: &Frame<'a>, head: &mut Head) -> Result<Step<'a>, Fault> {
-        if frame.stream % 2 == 0 {
+        if frame.stream.is_multiple_of(2) {
             return Err(Fault(Reason::Protocol, "a client's streams have odd numbers"));
         }
         let (content, ended) = (frame.content()?, frame.has(END_STREAM));
@@ -692,7 +688,7 @@ impl Session {
         if frame.stream != 0 {
             return Err(Fault(Reason::Protocol, "SETTINGS on a stream"));
         }
-        if frame.payload.len() % 6 != 0 || frame.has(ACK) && !frame.payload.is_empty() {
+        if !frame.payload.len().is_multiple_of(6) || frame.has(ACK) && !frame.payload.is_empty() {
             return Err(Fault(Reason::FrameSize, "SETTINGS"));
         }
         if frame.has(ACK) {
@@ -701,7 +697,7 @@ impl Session {
             return Ok(());
         }
         let window_before = self.initial_window;
-        for entry in frame.payload.chunks_exact(6) {
+        for entry in frame.payload.as_chunks::<6>().0 {
             let [a, b, value @ ..] = *entry.first_chunk::<6>().expect("six bytes");
             self.setting(u16::from_be_bytes([a, b]), u32::from_be_bytes(value))?;
         }

@@ -1,8 +1,8 @@
 //! Accepts connections, runs the TLS handshake, and chooses HTTP/2 or HTTP/1.1 from the first bytes.
 
-use std::future::{pending, poll_fn, Future};
+use std::future::{Future, pending, poll_fn};
 use std::io;
-use std::pin::{pin, Pin};
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use super::{driver, http1};
 use crate::error_text::words;
 use crate::server::accounting::seats::Seat;
 use crate::server::accounting::usage::Peer;
-use crate::server::calls::connection::Connection;
 use crate::server::calls::Wire;
+use crate::server::calls::connection::Connection;
 use crate::server::handover::commands::Command;
 use crate::server::handover::lanes;
 use crate::server::handover::panics;
@@ -30,8 +30,8 @@ use crate::server::handover::queues::{Event, Payload, REJECTED};
 use crate::server::http2::frames::PREFACE;
 use crate::server::transport::door::{Admission, Arrival, Door, Serves};
 use crate::server::transport::io::{Core, Sniffed, Transport};
-use crate::server::transport::tls::{hello, ip_of, Current, Secured};
-use crate::socket::{unmapped, Socket};
+use crate::server::transport::tls::{Current, Secured, hello, ip_of};
+use crate::socket::{Socket, unmapped};
 use crate::x509::Certificate;
 
 /// The first byte of every TLS connection: a handshake record.

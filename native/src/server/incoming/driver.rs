@@ -4,23 +4,23 @@
 //! Python go into the same buffer between polls, and wake the task.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::time::{sleep_until, Instant, Sleep};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::requests::{self, Origin};
-use crate::server::calls::connection::Connection;
 use crate::server::calls::Wire;
+use crate::server::calls::connection::Connection;
 use crate::server::handover::panics;
-use crate::server::http2::frames::{Fault, Frame, Reason, HEADER_BYTES, PAYLOAD_BYTES_MAX};
+use crate::server::http2::frames::{Fault, Frame, HEADER_BYTES, PAYLOAD_BYTES_MAX, Reason};
 use crate::server::http2::head::Head;
 use crate::server::http2::session::{Session, Step};
 use crate::server::transport::door::Serves;
-use crate::server::transport::io::{linger, Core, LINGER, READ_BYTES, TURN_BYTES};
+use crate::server::transport::io::{Core, LINGER, READ_BYTES, TURN_BYTES, linger};
 
 /// The bytes that one connection may make us decompress before it gives way to the others.
 const WORK_BYTES_PER_POLL: usize = 2 << 20;

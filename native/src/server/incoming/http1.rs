@@ -1,7 +1,7 @@
 //! Serves HTTP/1.1 connections. hyper parses and frames; this module turns its requests into events.
 
 use std::cell::RefCell;
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::header::{HeaderMap, HeaderValue, CONNECTION, CONTENT_TYPE, EXPECT, HOST, TRANSFER_ENCODING};
+use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{Method, Response, StatusCode, Version};
 use http_body::Body as _;
@@ -17,20 +17,20 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use tokio::sync::oneshot;
-use tokio::time::{sleep_until, timeout_at, Instant, Sleep};
+use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
 use super::upgrade;
 use crate::server::accounting::gate;
 use crate::server::accounting::seats::Charge;
-use crate::server::accounting::usage::{Portion, LIGHT_BYTES};
+use crate::server::accounting::usage::{LIGHT_BYTES, Portion};
 use crate::server::calls::connection::Connection;
-use crate::server::calls::outflow::{response, whole, Aborted, Answer, OutBody};
+use crate::server::calls::outflow::{Aborted, Answer, OutBody, response, whole};
 use crate::server::calls::{NewCall, Sink, Wire};
 use crate::server::handover::backlog::Backlog;
 use crate::server::handover::body::Body;
-use crate::server::handover::meta::{listed, memory_of, Content, Description, Received, Request, Slot};
-use crate::server::handover::queues::{Event, Payload, HTTP};
-use crate::server::transport::io::{linger, Core, Io, LINGER};
+use crate::server::handover::meta::{Content, Description, Received, Request, Slot, listed, memory_of};
+use crate::server::handover::queues::{Event, HTTP, Payload};
+use crate::server::transport::io::{Core, Io, LINGER, linger};
 
 /// How long a GET or HEAD may take after the client has half-closed, which we cannot tell from a disconnect. Other
 /// requests are cancelled at once, as in etcd, because an abandoned request must not take effect later.
@@ -159,10 +159,10 @@ fn trouble(head: &Parts) -> Option<(StatusCode, &'static str)> {
         (_, Some(_)) => return Some((StatusCode::BAD_REQUEST, "400 Bad Request")),
         _ => {}
     }
-    if let Some(coding) = codings.next() {
-        if !coding.as_bytes().eq_ignore_ascii_case(b"chunked") || codings.next().is_some() {
-            return Some((StatusCode::NOT_IMPLEMENTED, "Unsupported transfer encoding"));
-        }
+    if let Some(coding) = codings.next()
+        && (!coding.as_bytes().eq_ignore_ascii_case(b"chunked") || codings.next().is_some())
+    {
+        return Some((StatusCode::NOT_IMPLEMENTED, "Unsupported transfer encoding"));
     }
     let expected = head.headers.get(EXPECT)?;
     let known = expected.is_empty() || expected.as_bytes().eq_ignore_ascii_case(b"100-continue");

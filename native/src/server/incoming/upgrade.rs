@@ -5,16 +5,16 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{ready, Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use http_body::Body as _;
 use tokio::io::{AsyncRead, ReadBuf};
 
+use crate::server::calls::Wire;
 use crate::server::calls::connection::Connection;
 use crate::server::calls::inflow::Source;
 use crate::server::calls::outflow::OutBody;
-use crate::server::calls::Wire;
 use crate::server::transport::io::{Core, Io};
 
 /// One read, at most.

@@ -14,24 +14,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use http::header::{HeaderValue, HOST};
 use http::Request;
+use http::header::{HOST, HeaderValue};
 use hyper::body::Incoming;
 use rustc_hash::FxHashMap;
-use tokio::task::{yield_now, AbortHandle};
-use tokio::time::{timeout, timeout_at, Instant};
+use tokio::task::{AbortHandle, yield_now};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::links::{Kept, Link};
 use crate::dial::Target;
+use crate::server::calls::Wire;
 use crate::server::calls::inflow::Inflow;
 use crate::server::calls::outflow::{self, OutBody, SharedOut};
-use crate::server::calls::Wire;
 use crate::server::handover::backlog::Backlog;
 use crate::server::handover::body::Body;
 use crate::server::handover::commands::Dial;
-use crate::server::handover::meta::{listed, Response};
+use crate::server::handover::meta::{Response, listed};
 use crate::server::handover::panics;
-use crate::server::handover::queues::{Payload, FAILED, HALF_CLOSE, MESSAGE, RESPONSE};
+use crate::server::handover::queues::{FAILED, HALF_CLOSE, MESSAGE, Payload, RESPONSE};
 
 /// A dialled call under way.
 struct Dialled {
@@ -174,7 +174,7 @@ impl Exchange {
             let body = self.whole(&link, &mut inflow).await?;
             self.wire.room().await;
             self.end(RESPONSE, Payload::Response(Box::new(Response { status, headers, body })));
-            return Ok(Some(link).filter(|_| self.may_share()));
+            return Ok(self.may_share().then_some(link));
         }
         let body = Bytes::new();
         self.wire.room().await;

@@ -8,7 +8,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::error::Error;
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use bytes::BytesMut;
 use hyper::client::conn::http1::{Builder, Connection, SendRequest};
 use rustc_hash::FxHashMap;
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout, timeout_at, Instant};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::dial::{deadline_after, Target};
+use crate::dial::{Target, deadline_after};
 use crate::error_text::{tls_words, words};
 use crate::server::accounting::limits::Limits;
 use crate::server::calls::outflow::OutBody;
@@ -141,7 +141,7 @@ impl Link {
             }
             match error.kind() {
                 io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
-                    return "malformed chunked encoding".to_owned()
+                    return "malformed chunked encoding".to_owned();
                 }
                 _ if error.raw_os_error().is_some() => return format!("read {}: read: {}", self.name, words(error)),
                 _ => {}

@@ -8,17 +8,17 @@
 //! `flush` afterwards.
 
 use std::cell::RefCell;
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::{pin, Pin};
+use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::{ready, Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
-use tokio::time::{timeout, Instant};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsStream;
 
 use crate::socket::Socket;
@@ -218,10 +218,12 @@ impl Core {
 
     /// Check for a half-close while the HTTP library is not reading.
     pub fn poll_end(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
-        if self.unread.is_empty() && !self.ended && !self.dry {
-            if let Poll::Ready(read) = self.fill(cx, &mut ReadBuf::new(&mut [])) {
-                read?;
-            }
+        if self.unread.is_empty()
+            && !self.ended
+            && !self.dry
+            && let Poll::Ready(read) = self.fill(cx, &mut ReadBuf::new(&mut []))
+        {
+            read?;
         }
         Ok(self.ended)
     }
@@ -355,11 +357,7 @@ impl Core {
             ready!(self.fill(cx, &mut ReadBuf::new(&mut forgotten)))?;
             self.unread = BytesMut::new();
         }
-        if self.ended {
-            Poll::Ready(Ok(()))
-        } else {
-            Poll::Pending
-        }
+        if self.ended { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 }
 
@@ -465,11 +463,7 @@ mod tests {
             {}
             core.flush(cx).unwrap();
             turns.push((core.written_bytes / TURN_BYTES as u64, core.has_given_way()));
-            if core.has_unwritten() {
-                Poll::Pending
-            } else {
-                Poll::Ready(())
-            }
+            if core.has_unwritten() { Poll::Pending } else { Poll::Ready(()) }
         })
         .await;
         assert_eq!(turns, [(1, true), (2, true), (3, true), (4, true), (5, false)]);

@@ -6,7 +6,7 @@ use tokio::net::lookup_host;
 use tokio::task::spawn_blocking;
 
 use super::reverse_names::reverse_names;
-use crate::x509::{is_host_name, Certificate};
+use crate::x509::{Certificate, is_host_name};
 
 /// If a certificate lists addresses or hosts, the client must connect from one of them.
 pub async fn check_address(certificate: &Certificate, address: IpAddr) -> Result<(), String> {

@@ -58,7 +58,7 @@ pub fn versions(record: &[u8]) -> Option<String> {
         let (content, rest) = counted(rest, 2)?;
         if kind == SUPPORTED_VERSIONS {
             let (list, _) = counted(content, 1)?;
-            return Some(hex(list.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]))));
+            return Some(hex(list.as_chunks::<2>().0.iter().map(|&pair| u16::from_be_bytes(pair))));
         }
         extensions = rest;
     }

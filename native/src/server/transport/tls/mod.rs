@@ -27,8 +27,8 @@ use tokio::sync::watch;
 
 use self::address::check_address;
 use self::revocation_file::RevocationFile;
-use crate::crypto::{identity, provider, Choice};
-use crate::x509::{authorities, check_not_revoked, handshake_checks, Allowed, Certificate, Trusted, Usage};
+use crate::crypto::{Choice, identity, provider};
+use crate::x509::{Allowed, Certificate, Trusted, Usage, authorities, check_not_revoked, handshake_checks};
 
 /// One version of a listener's TLS settings.
 pub struct Secured {

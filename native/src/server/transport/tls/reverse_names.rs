@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use resolv_conf::Config;
 use simple_dns::rdata::RData;
-use simple_dns::{header_buffer, Name, Packet, PacketFlag, Question, CLASS, RCODE, TYPE};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer};
 
 const PORT: u16 = 53;
 
