@@ -40,7 +40,7 @@ def build(tools: Sequence[str] = ()) -> Programs:
     """Build the programs, and Go's `tools` such as etcdctl. That is quick the next time. Raises NotBuilt."""
     if shutil.which("go") is None:
         raise NotBuilt(
-            "The benchmark needs Go 1.26 or later to build real etcd and the load that drives both servers: "
+            "The benchmark needs Go 1.27 or later to build real etcd and the load that drives both servers: "
             "please install it from https://go.dev/dl/ and put `go` on the PATH."
         )
     version = subprocess.run(["go", "version"], capture_output=True, text=True, check=True).stdout.split()[2]
@@ -49,7 +49,8 @@ def build(tools: Sequence[str] = ()) -> Programs:
     for tool in tools:
         modules[REPOSITORY / "tests" / "cli" / tool / "go"] = f"go.etcd.io/etcd/{tool}/v3"
     for module, packages in modules.items():
-        command = ["go", "build", "-o", f"{BUILT}/", packages]
+        # etcd is released with the JSON library of Go 1.26.
+        command = ["env", "GOEXPERIMENT=nojsonv2", "go", "build", "-o", f"{BUILT}/", packages]
         built = subprocess.run(command, cwd=module, capture_output=True, text=True)
         if built.returncode != 0:
             last = built.stderr.strip().splitlines()[-1:] or ["no message"]

@@ -77,9 +77,9 @@ def build(name: str) -> Path:
         ):
             return target
         if shutil.which("go") is None:
-            raise CannotBuild("Go 1.26 is missing, which builds real etcd: get it from https://go.dev/dl")
-        # Kubernetes needs a newer Go, which `go` then fetches as a module.
-        go = ["env", "GOTOOLCHAIN=auto", "go"] if name in NIGHTLY else ["go"]
+            raise CannotBuild("Go 1.27 is missing, which builds real etcd: get it from https://go.dev/dl")
+        # etcd is released with Go 1.26, whose JSON library words its errors differently. Kubernetes is not.
+        go = ["go"] if name == "apiserver38" else ["env", "GOEXPERIMENT=nojsonv2", "go"]
         modules = subprocess.run([*go, "list", "-deps", package], cwd=source, capture_output=True, text=True)
         if modules.returncode:
             raise CannotBuild(f"the Go modules of {name} cannot be downloaded: {modules.stderr[-400:]}")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -84,8 +83,7 @@ def _download(suite: Suite, module: str) -> Path:
 
 
 def _go(suite: Suite, *words: str) -> str:
-    environment = {**os.environ, "GOTOOLCHAIN": "auto"}  # Kubernetes needs a newer Go, which `go` fetches
-    run = subprocess.run(["go", *words], cwd=suite.folder, env=environment, capture_output=True, text=True)
+    run = subprocess.run(["go", *words], cwd=suite.folder, capture_output=True, text=True)
     if run.returncode:
         raise go_programs.CannotBuild(f"go {' '.join(words)} has failed:\n{run.stdout}{run.stderr}")
     return run.stdout

@@ -31,7 +31,7 @@ def check_machine() -> None:
     """Exit with advice if this machine cannot run the suites."""
     for program in ("go", "unshare", "ip", "curl"):
         if shutil.which(program) is None:
-            raise SystemExit(f"{program} is missing: the suites need Go 1.26, util-linux, iproute2 and curl")
+            raise SystemExit(f"{program} is missing: the suites need Go 1.27, util-linux, iproute2 and curl")
     if subprocess.run([*UNSHARE, "true"]).returncode:
         raise SystemExit("the suites need root, because each test gets a network namespace")
 

@@ -23,7 +23,7 @@ PACKAGES = {
     "kubeadm": "kubernetes-server=1.34.3",
     "kubectl": "kubernetes-client=1.34.3",
     "kubelet": "kubernetes-server=1.34.3",
-    "node": "nodejs=22.22.3",
+    "node": "nodejs=26.10.0",
     "weed": "seaweedfs=4.18",
 }
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "pyetcd-tests"

@@ -1,3 +1,5 @@
 module pyetcd.dev/gotls
 
-go 1.26.0
+go 1.27.0
+
+godebug default=go1.26 // as in etcd's releases

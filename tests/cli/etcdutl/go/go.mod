@@ -1,6 +1,8 @@
 module pyetcd.dev/etcdutl
 
-go 1.26.0
+go 1.27.0
+
+godebug default=go1.26 // as in etcd's releases
 
 tool go.etcd.io/etcd/etcdutl/v3
 
