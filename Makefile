@@ -83,7 +83,6 @@ lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and cl
 	.venv/bin/ruff check src tests bench examples scripts packaging
 	.venv/bin/ruff format --check src tests bench examples scripts packaging
 	.venv/bin/mypy
-	.venv/bin/mypy --python-version 3.13  # which the tarball compiles with
 	.venv/bin/mypy packaging/helm/pyetcd/files/steward
 	@scripts/lint-native
 

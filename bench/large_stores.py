@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from bench import disk_limit
 from bench.databases import objects_in, write_objects
@@ -65,8 +65,6 @@ LEGEND = """\
 - In these four steps, the load goes to the other members. A call fails after 5 s.
 - The MiB read and the snapshots are those of the member that the step concerns. The peak is the anonymous
   memory of the largest member."""
-
-Result = TypeVar("Result")
 
 
 class Effort(NamedTuple):
@@ -210,7 +208,7 @@ class Steps:
         tls, endpoints = self._tls, [member.endpoint for member in members]
         return connect(endpoints, cacert=tls / "ca.pem", cert=tls / "bench.pem", key=tls / "bench.key")
 
-    def _once_accepted(self, change: Callable[[], Result]) -> Result:
+    def _once_accepted[Result](self, change: Callable[[], Result]) -> Result:
         """Repeat a change of the members, which is refused while one is behind or has just connected."""
         deadline = time.monotonic() + self._options.step_seconds
         while True:

@@ -91,7 +91,7 @@ def read(results: Path, row: Row) -> dict[str, Spread]:
     try:
         rounds = json.loads(path.read_text())[row.measure]
         return {kind: Spread(median(rounds[kind]), min(rounds[kind]), max(rounds[kind])) for kind in KINDS}
-    except (FileNotFoundError, KeyError):
+    except FileNotFoundError, KeyError:
         raise SystemExit(f"{path} lacks rounds of '{row.measure}'. Run `make bench-{row.page}`.") from None
 
 

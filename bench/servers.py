@@ -166,7 +166,7 @@ def is_healthy(port: int) -> bool:
         answer = connection.getresponse()
         body = answer.read()
         return answer.status == 200 and json.loads(body).get("health") == "true"
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return False
     finally:
         connection.close()

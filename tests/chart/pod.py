@@ -39,7 +39,7 @@ class Pod:
                 connection.sock.settimeout(seconds)
                 answer = connection.getresponse()
                 return answer.read().decode() if answer.status == 200 else ""
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return ""
 
     def processes(self) -> list[int]:

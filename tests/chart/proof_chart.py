@@ -156,5 +156,5 @@ def is_admitted_as_peer(site: Site, certificate: str) -> bool:
         try:
             connection.request("GET", "/members")
             return connection.getresponse().status == 200
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False

@@ -27,7 +27,7 @@ def wait_until_idle(server: Etcd) -> None:
         try:
             # A status counts context switches, so a thread with the same one twice has not run meanwhile.
             first, second = ([file.read_text() for file in files] for _ in range(2))
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
         return first == second and all("S (sleeping)" in status for status in first)
 

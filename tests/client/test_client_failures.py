@@ -135,7 +135,7 @@ def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path
         while not client.exists(key):
             try:
                 client.create(key, "v", timeout=2)
-            except (pyetcd.OutcomeUnknown, pyetcd.Unavailable):
+            except pyetcd.OutcomeUnknown, pyetcd.Unavailable:
                 continue
 
     flags = {"heartbeat_interval": 50, "election_timeout": 500, "unsafe_no_fsync": "true"}

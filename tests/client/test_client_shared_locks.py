@@ -569,7 +569,7 @@ def test_a_collected_generator_keeps_what_its_block_has_until_that_ends(other, k
 
 
 def test_a_caller_without_a_python_frame_gets_a_started_registration(other):
-    with ExitStack(*filter(lambda _: False, map(other.register, ["k"], ["v"]))):
+    with ExitStack(*filter(lambda _: False, map(other.register, ["k"], ["v"], strict=True))):
         assert other.get_text("k") == "v"
 
 

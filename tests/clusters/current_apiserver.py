@@ -7,7 +7,6 @@ import re
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from tests.clusters.cluster import until
 from tests.clusters.kube_apiserver import ApiServer, Informer
@@ -16,8 +15,6 @@ from tests.go_programs import go_program
 GROUP = "pyetcd.test"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 SECONDS = 120.0
-
-T = TypeVar("T")
 
 
 class Failed(Exception):
@@ -106,7 +103,7 @@ class Controller:
             self._try(self._objects.names, self._old_list)
             self.rounds += 1
 
-    def _try(self, request: Callable[[str], T], argument: str) -> T | None:
+    def _try[T](self, request: Callable[[str], T], argument: str) -> T | None:
         phase = self.phase
         try:
             return request(argument)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import grpc
 from google.protobuf.message import Message
@@ -45,8 +45,6 @@ OPTIONS = (
     ("grpc.max_reconnect_backoff_ms", 300),
 )
 
-Answer = TypeVar("Answer", bound=Message)
-
 
 class Tls(NamedTuple):
     """A client's PEM files."""
@@ -84,7 +82,7 @@ class Client:
     def close(self) -> None:
         self._channel.close()
 
-    def ask(
+    def ask[Answer: Message](
         self,
         path: str,
         request: Message,
@@ -107,7 +105,7 @@ class Client:
             raise Disconnected from None
         return answer
 
-    def stream(
+    def stream[Answer: Message](
         self,
         path: str,
         requests: Iterator[Message],

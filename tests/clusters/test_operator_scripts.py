@@ -76,7 +76,7 @@ def run(seed: int, directory: Path, report: list[str]) -> None:
             try:
                 compare(sites, outcomes)
             finally:
-                report[-1] += "".join(map(described, sites, outcomes))
+                report[-1] += "".join(map(described, sites, outcomes, strict=False))
             if sites[0].wrong:  # Go has diverged, and is no yardstick any more
                 sites[0].switch_off(*NAMES)
                 del sites[0], outcomes[0]

@@ -76,5 +76,5 @@ class Checks:
 def _outcome(check: Callable[[], set[str]]) -> set[str]:
     try:
         return check()
-    except (OSError, grpc.RpcError):
+    except OSError, grpc.RpcError:
         return {"fails"}

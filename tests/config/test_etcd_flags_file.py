@@ -241,6 +241,6 @@ def test_an_invalid_url_is_reported_with_its_key() -> None:
 def test_no_file_breaks_the_reader(data: bytes) -> None:
     try:
         config = parse_file(data)
-    except (ConfigError, UrlKeyError):
+    except ConfigError, UrlKeyError:
         return
     assert isinstance(config, ServerConfig)

@@ -54,7 +54,7 @@ GOOD = exported(record(b"/a", b"1"), record(b"/b", b"2"))
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
 def test_a_stream_is_read_in_any_layout_and_encoding(indent: int | None, encoding: str) -> None:
     items = {b"\xff%d" % size: bytes(size) for size in range(30)}
-    text = json.dumps(json.loads(exported(*map(record, items, items.values()))), indent=indent)
+    text = json.dumps(json.loads(exported(*map(record, items, items.values(), strict=True))), indent=indent)
     assert streamed(text.replace("\n", "\r\n").encode(encoding)).items == items
 
 

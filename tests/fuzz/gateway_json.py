@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Generator
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
@@ -20,8 +19,6 @@ from pyetcd.server.api.gateway.json_tokens import UnfitValue
 from pyetcd.server.api.gateway.json_values import BadJson, value_end
 from pyetcd.server.api.gateway.paths import GatewayMethod, rpcs
 from tests.fuzz.target import Target
-
-Result = TypeVar("Result")
 
 _SPACE = b" \t\r\n"
 BODIES = {
@@ -97,7 +94,7 @@ def _is_json(text: bytes) -> bool | None:
     return True
 
 
-def _finished(job: Generator[None, None, Result]) -> Result:
+def _finished[Result](job: Generator[None, None, Result]) -> Result:
     while True:
         try:
             next(job)

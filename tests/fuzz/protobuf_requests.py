@@ -139,7 +139,7 @@ def _check_plain(kind: type[Message], payload: bytes, parsed: Message | str, log
 def _check_entry(data: bytes) -> None:
     try:
         entry = deep.raft_request(data)
-    except (DecodeError, EtcdError, deep.TooDeep):
+    except DecodeError, EtcdError, deep.TooDeep:
         entry = None
     for parser, field in (
         (plain_put.plain_put_of_entry, "put"),

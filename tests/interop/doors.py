@@ -87,7 +87,7 @@ class JsonDoor:
                     yield from (line.decode("latin-1") for line in lines)
                 if unread:
                     yield unread.decode("latin-1")
-        except (ConnectionError, ssl.SSLError, http.client.IncompleteRead):
+        except ConnectionError, ssl.SSLError, http.client.IncompleteRead:
             yield CLOSED
 
 
@@ -99,7 +99,7 @@ class SocketDoor(JsonDoor):
             secured = self._stack.enter_context(self._tls.wrap_socket(plain, server_hostname="localhost"))
             opened = Socket(secured, f"/v3/{rpc.json_paths[0]}", *headers)
             opened.say(json_format.MessageToJson(request, indent=None))
-        except (OSError, AssertionError):
+        except OSError, AssertionError:
             return iter([CLOSED])
         return self._frames(opened)
 
@@ -108,7 +108,7 @@ class SocketDoor(JsonDoor):
         try:
             while isinstance(frame := opened.next(), str):
                 yield frame
-        except (ConnectionError, ssl.SSLError):
+        except ConnectionError, ssl.SSLError:
             frame = None
         if frame is None:
             yield CLOSED

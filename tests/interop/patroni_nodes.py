@@ -151,7 +151,7 @@ class Node:
         """The process ID of its PostgreSQL, 0 for none."""
         try:
             return int((self._directory / "data" / "postmaster.pid").read_text().split()[0])
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return 0
 
     def is_(self, role: str) -> bool:

@@ -11,7 +11,6 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from google.protobuf.message import Message
 
@@ -35,7 +34,7 @@ MAX_INT64 = (1 << 63) - 1
 MIN_INT64 = -(1 << 63)
 MAX_TXN_OPS = 128
 
-Bounds: TypeAlias = tuple[bytes, bytes]
+type Bounds = tuple[bytes, bytes]
 
 SMALL_KEYS = (b"a", b"b", b"c", b"a\0", b"aa", b"b\xff")
 ODD_KEYS = (b"\0", b"\xff", b"\xff\xff", b"\0\0", b"a" * 200)

@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import grpc
 import pytest
@@ -64,8 +63,6 @@ LIMITS = {"snapshot_count": 50, "snapshot_catchup_entries": 100}
 SETTLED_SECONDS = 15.0
 SMALL_SEGMENTS = Path(__file__).parent / "small_segments.py"
 
-Answer = TypeVar("Answer", bound=Message)
-
 
 class Ours(Etcd):
     """pyetcd with short segments."""
@@ -90,7 +87,7 @@ class Told:
     leases: tuple[bytes, ...]
 
 
-def ask(server: Server, path: str, request: Message, response: type[Answer]) -> Answer:
+def ask[Answer: Message](server: Server, path: str, request: Message, response: type[Answer]) -> Answer:
     answer = server.call(path, request, response)
     assert isinstance(answer, response)
     return answer

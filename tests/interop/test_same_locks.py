@@ -7,7 +7,6 @@ import random
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import grpc
 import pytest
@@ -53,8 +52,6 @@ SEQUENCES = 12
 LENGTH = 60
 WAIT_SECONDS = 15.0
 
-Response = TypeVar("Response", bound=Message)
-
 
 @pytest.fixture(scope="module")
 def pool(goetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
@@ -75,7 +72,7 @@ def server(tmp_path: Path) -> Iterator[Etcd]:
     one.close()
 
 
-def ask(twins: Twins, request: Message, response: type[Response]) -> Response | None:
+def ask[Response: Message](twins: Twins, request: Message, response: type[Response]) -> Response | None:
     """The same answer of both; None when the call failed, in the same way."""
     path, answer = METHODS[type(request)]
     assert answer is response

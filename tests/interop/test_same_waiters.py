@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 import grpc
 import pytest
@@ -67,7 +66,6 @@ PATHS: dict[type[Message], tuple[str, type[Message]]] = {
     LeaseTimeToLiveRequest: ("/etcdserverpb.Lease/LeaseTimeToLive", LeaseTimeToLiveResponse),
 }
 Answer = Message | tuple[str, str]
-Result = TypeVar("Result")
 
 
 class Client:
@@ -141,7 +139,7 @@ class Both:
         self.servers = (Etcd(self._factory.mktemp("ours")), GoEtcd(self._goetcd, self._factory.mktemp("go")))
         self._pool = ThreadPoolExecutor(2)
 
-    def same(self, what: Callable[[Client], Result]) -> Result:
+    def same[Result](self, what: Callable[[Client], Result]) -> Result:
         """Do it to both, compare what came of it."""
         ours, theirs = self._pool.map(what, [Client(server) for server in self.servers])
         assert ours == theirs, f"ours:\n{ours}\nreal etcd:\n{theirs}"

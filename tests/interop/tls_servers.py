@@ -76,7 +76,7 @@ def knock(port: int, how: ssl.SSLContext, server_name: str = "localhost") -> boo
     try:
         with closing(connected(port, how, server_name)) as secured:
             return ask(secured).startswith(b"HTTP/1.1 200")
-    except (OSError, ssl.SSLError):
+    except OSError, ssl.SSLError:
         return False
 
 

@@ -11,7 +11,6 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 import grpc
 import pytest
@@ -63,7 +62,7 @@ SORTED_BY_INSERTION = 12  # Go sorts so few rows stably
 SHOWN_REQUESTS = 12
 CLOCK_SECONDS = 5  # by how much the rest of a lease's time may differ between the two
 
-Metadata: TypeAlias = Sequence[tuple[str, str | bytes]]
+type Metadata = Sequence[tuple[str, str | bytes]]
 
 PATHS: dict[type[Message], tuple[str, type[Message]]] = {
     RangeRequest: ("/etcdserverpb.KV/Range", RangeResponse),

@@ -15,7 +15,6 @@ import urllib.request
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 import grpc
 
@@ -34,7 +33,7 @@ SETTLE_SECONDS = 15.0
 NO_ID = -1
 SLOW_WATCHERS = "etcd_debugging_mvcc_slow_watcher_total"
 
-Item: TypeAlias = tuple[object, ...]
+type Item = tuple[object, ...]
 
 
 @dataclass

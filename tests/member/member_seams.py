@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 from google.protobuf.message import Message as Request
@@ -44,9 +44,6 @@ from tests.support.peer.exchanges import handlers_of
 
 CHUNK_BYTES = 16 << 10
 
-T = TypeVar("T")
-Response = TypeVar("Response", bound=Request)
-
 
 class InPlace(Executor):
     """Runs work immediately. While `hangs` is set, work waits for `go_on`."""
@@ -55,7 +52,7 @@ class InPlace(Executor):
         self.hangs = hangs
         self.held: list[tuple[Future[Any], Callable[[], object]]] = []
 
-    def submit(self, work: Callable[..., T], /, *args: object, **kwargs: object) -> Future[T]:
+    def submit[T](self, work: Callable[..., T], /, *args: object, **kwargs: object) -> Future[T]:
         future: Future[T] = Future()
         self.held.append((future, lambda: work(*args, **kwargs)))
         if not self.hangs:
@@ -374,10 +371,10 @@ class Clients:
             self._port.over(call)
             self._port.tell(CANCEL, call)
 
-    async def answer(self, call: int, response: type[Response]) -> Response:
+    async def answer[Response: Request](self, call: int, response: type[Response]) -> Response:
         return response.FromString(await self._responses[call])
 
-    async def ask(self, path: str, request: Request, response: type[Response]) -> Response:
+    async def ask[Response: Request](self, path: str, request: Request, response: type[Response]) -> Response:
         call = self.begin(path, request)
         self.turn()
         return await self.answer(call, response)

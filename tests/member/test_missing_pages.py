@@ -7,7 +7,6 @@ import shutil
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 from unittest.mock import Mock
 
 import pytest
@@ -42,8 +41,6 @@ from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.watching_clients import Streams
 from tests.member.whole_members import ask, configured, content, put, serving
 from tests.simulator.world.pages import ColdMap, watched_lookups
-
-T = TypeVar("T")
 
 KEYS = 600
 AGAIN = range(5, 100, 10)  # put twice
@@ -117,7 +114,7 @@ async def cold(directory: Path) -> AsyncIterator[tuple[Member, InPlace, ColdMap]
         assert not map.touched, "a page was touched that was not in memory"
 
 
-async def given(disk: InPlace, work: asyncio.Future[T]) -> T:
+async def given[T](disk: InPlace, work: asyncio.Future[T]) -> T:
     """Let the disk give what is asked for until there is the answer."""
     while not work.done():
         disk.run_held()

@@ -5,16 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine
 from math import inf
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from tests.member.member_seams import InPlace
 from tests.simulator.world.clock import World
 from tests.simulator.world.loop import Loop
 
-Result = TypeVar("Result")
 
-
-def run(work: Coroutine[Any, Any, Result]) -> Result:
+def run[Result](work: Coroutine[Any, Any, Result]) -> Result:
     """Like `asyncio.run`. The work must not use real threads or sockets."""
     world = World(0)
     loop = Loop(world, turn_seconds=0.0)

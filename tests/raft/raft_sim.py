@@ -199,7 +199,7 @@ class Member:
         assert self.node is not None
         try:
             self.node.step(message)
-        except (PeerNotFound, ProposalDropped):
+        except PeerNotFound, ProposalDropped:
             pass  # any other refusal would mean that a correct member's message is refused: a violation
         except LocalMessage as error:
             raise Violation(f"{message} was sent") from error

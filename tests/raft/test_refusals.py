@@ -147,7 +147,7 @@ def test_no_message_makes_a_node_fail_in_another_way_than_by_refusing(
     for message in arriving:
         try:
             target.step(message)
-        except (InvalidMessage, ProposalDropped):
+        except InvalidMessage, ProposalDropped:
             continue
     target.tick()
     assert target.term >= 1

@@ -7,9 +7,6 @@ import gc
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
-
-Result = TypeVar("Result")
 
 
 class Work:
@@ -44,7 +41,7 @@ class Work:
             self.calls = max(self.calls, events // 2)  # a call and its return
             self.objects = max(self.objects, abs(sys.getallocatedblocks() - objects))
 
-    def run(self, job: Generator[None, None, Result]) -> Result:
+    def run[Result](self, job: Generator[None, None, Result]) -> Result:
         """Run a job to its end. Each slice is a step."""
         while True:
             with self.step():

@@ -13,15 +13,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import wraps
 from itertools import pairwise
-from typing import ParamSpec, TypeVar
 
 import grpc
 
 ATTEMPTS = 10
 TICK_SECONDS = 0.01
-
-Arguments = ParamSpec("Arguments")
-Result = TypeVar("Result")
 
 
 class TooLate(Exception):
@@ -63,7 +59,7 @@ def _ticking() -> Iterator[list[float]]:
         ticks.append(time.monotonic())
 
 
-def again_if_late(attempt: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
+def again_if_late[**Arguments, Result](attempt: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
     """Begin again if a `within` block failed, and the machine paused for half of its time or more."""
 
     @wraps(attempt)
@@ -83,7 +79,7 @@ def again_if_late(attempt: Callable[Arguments, Result]) -> Callable[Arguments, R
 
 
 @again_if_late
-def ahead_of_timer(seconds: float, steps: Callable[[], Result]) -> Result:
+def ahead_of_timer[Result](seconds: float, steps: Callable[[], Result]) -> Result:
     """Run steps that race a timer of `seconds`, which they start themselves."""
     with within(seconds):
         return steps()

@@ -11,13 +11,10 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import TypeVar
 
 from tests.support.waiting import HANG_SECONDS
 
 CHUNK_BYTES = 1 << 16
-
-Result = TypeVar("Result")
 
 
 @dataclass(eq=False, slots=True)
@@ -67,7 +64,7 @@ class Relay(ABC):
         self._thread.join(HANG_SECONDS)
         self._loop.close()
 
-    def _run(self, work: Coroutine[None, None, Result]) -> Result:
+    def _run[Result](self, work: Coroutine[None, None, Result]) -> Result:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(HANG_SECONDS)
 
     # On the loop

@@ -10,14 +10,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 HANG_SECONDS = 60.0
 
-Result = TypeVar("Result")
 
-
-def until(
+def until[Result](
     condition: Callable[[], Result],
     what: str = "the condition holds",
     seconds: float = HANG_SECONDS,

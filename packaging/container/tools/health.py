@@ -49,7 +49,7 @@ def _ask_member() -> tuple[int, str]:
     settings = _settings_of(process)
     try:
         return _get_health(settings.config)
-    except (ConnectionRefusedError, TimeoutError):
+    except ConnectionRefusedError, TimeoutError:
         if settings.file and settings.file.stat().st_ctime > _start_time(process):
             raise Unknown(f"{settings.file} has changed since the member started") from None
         raise

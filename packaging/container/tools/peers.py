@@ -43,9 +43,9 @@ def _voters(config: ServerConfig) -> list[Sequence[Url]]:
     try:
         _, text = ports.get(config.listen_peer_urls, "/members", ports.key_pairs(config.peer_tls))
         members = json.loads(text)
-    except (ConnectionRefusedError, TimeoutError):
+    except ConnectionRefusedError, TimeoutError:
         raise
-    except (OSError, HTTPException, ValueError):  # as when its certificate does not name a local address
+    except OSError, HTTPException, ValueError:  # as when its certificate does not name a local address
         members = None
     if members:
         return [parse_urls(each["peerURLs"]) for each in members if not each.get("isLearner")]

@@ -122,7 +122,7 @@ class Config:
         """Read the certificate files again. While they are being replaced, keep the previous settings."""
         try:
             self.tls = _load_tls(self.options)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass
         return self.tls
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Container, Iterable, Iterator, Mapping
-from typing import TypeVar, overload
+from typing import overload
 
 from pyetcd.client.arguments import Data, to_bytes
 from pyetcd.client.results import Change, Event, KeyValue
 
-T = TypeVar("T")
 BACKLOG_BYTES_MAX = 16 << 20
 EVENT_OVERHEAD_BYTES = 500  # Python's objects beside the key and the values
 
@@ -37,7 +36,7 @@ class KeyMapping(_Keys, Mapping[bytes, KeyValue]):
     @overload
     def get(self, key: Data) -> KeyValue | None: ...
     @overload
-    def get(self, key: Data, default: T) -> KeyValue | T: ...
+    def get[T](self, key: Data, default: T) -> KeyValue | T: ...
     def get(self, key: Data, default: object = None) -> object:
         """Return a key with its value and revisions, or `default` if it does not exist."""
         return self._find(to_bytes(key, "key")) or default
@@ -45,7 +44,7 @@ class KeyMapping(_Keys, Mapping[bytes, KeyValue]):
     @overload
     def get_text(self, key: Data) -> str | None: ...
     @overload
-    def get_text(self, key: Data, default: T) -> str | T: ...
+    def get_text[T](self, key: Data, default: T) -> str | T: ...
     def get_text(self, key: Data, default: object = None) -> object:
         """Return a key's value as text, or `default` if the key does not exist."""
         item = self.get(key)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import warnings
 import weakref
 from collections.abc import Callable
-from typing import Generic, NoReturn, TypeVar, cast, get_args
+from typing import Final, NoReturn, cast, get_args
 
 from pyetcd.client import codec
 from pyetcd.client.arguments import (
@@ -24,9 +24,6 @@ from pyetcd.client.arguments import (
 )
 from pyetcd.client.results import DeleteResult, PutResult, RangeResult
 from pyetcd.proto.splice import field_bytes, fields, varint
-
-T = TypeVar("T")
-Result_co = TypeVar("Result_co", covariant=True)
 
 _SORT_TARGETS = get_args(SortBy)
 _UNSORTED, _ASCEND, _DESCEND = range(3)
@@ -51,7 +48,7 @@ class Condition:
         raise TypeError("only the server can evaluate a condition: pass each one to when(a, b, ...)")
 
 
-class Attribute(Generic[T]):
+class Attribute[T]:
     """An attribute of a key, or of every key in a range. Compare it with `==`, `!=`, `<` or `>`."""
 
     def __init__(self, target: int, span: tuple[bytes, bytes], convert: Callable[[T], int | bytes]) -> None:
@@ -117,17 +114,15 @@ def missing(key: Data, *, prefix: bool = False, end: Data | None = None) -> Cond
     return version(key, prefix=prefix, end=end) == 0
 
 
-class Operation(Generic[Result_co]):
+class Operation[Result]:
     """An encoded request, and the function that decodes its response."""
 
     __slots__ = ("decode", "field", "request", "writes")
 
-    def __init__(
-        self, field: int, request: bytes, decode: Callable[[bytes], Result_co], writes: bool
-    ) -> None:
+    def __init__(self, field: int, request: bytes, decode: Callable[[bytes], Result], writes: bool) -> None:
         self.field = field
         self.request = request
-        self.decode = decode
+        self.decode: Final = decode  # read-only, which makes the class covariant
         self.writes = writes
 
 
@@ -212,7 +207,7 @@ class TxnResult:
     def __contains__(self, operation: AnyOperation) -> bool:
         return operation in self._by_operation
 
-    def __getitem__(self, operation: Operation[T]) -> T:
+    def __getitem__[T](self, operation: Operation[T]) -> T:
         if not isinstance(operation, Operation):
             raise TypeError("index a TxnResult by an operation, or use its `succeeded` and `results`")
         if operation not in self._by_operation:

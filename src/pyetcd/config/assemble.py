@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pyetcd.base import logs
 from pyetcd.base.logs import quote
@@ -37,7 +37,6 @@ RAFT_TIMEOUT_SECONDS_MIN = 5.0
 DEFAULT_WARNING_UNARY_SECONDS = 0.3
 
 _log = logs.get("etcdmain")
-_Part = TypeVar("_Part", ServerConfig, TlsConfig, LogConfig, AuditConfig, DiscoveryConfig, TracingConfig)
 
 
 def with_fields(config: ServerConfig, fields: Mapping[str, object]) -> ServerConfig:
@@ -55,7 +54,9 @@ def with_fields(config: ServerConfig, fields: Mapping[str, object]) -> ServerCon
     return _with(config, top)
 
 
-def _with(part: _Part, fields: Mapping[str, object]) -> _Part:
+def _with[Part: (ServerConfig, TlsConfig, LogConfig, AuditConfig, DiscoveryConfig, TracingConfig)](
+    part: Part, fields: Mapping[str, object]
+) -> Part:
     # The flag table gives each path its type, and a test checks every row.
     return replace(part, **cast("Mapping[str, Any]", fields))
 

@@ -204,7 +204,7 @@ class _Loop(Loop):
         self.set_default_executor(self._pool)
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:
-        self._pool.shutdown()  # uvloop starts a thread for this, which Python 3.12 refuses at exit
+        self._pool.shutdown()  # uvloop starts a thread for this, which Python refuses as it shuts down
 
 
 class _Thread:

@@ -12,10 +12,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import Final, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Final
 
 
 class DaemonPool(ThreadPoolExecutor):
@@ -31,14 +28,14 @@ class DaemonPool(ThreadPoolExecutor):
         self._workers: Final[list[threading.Thread]] = []
         self._add_worker()
 
-    def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         future: Future[T] = Future()
         with self._lock:
             if self._is_closed:
                 raise RuntimeError("cannot schedule new futures after shutdown")
             self._unfinished += 1
             if len(self._workers) < min(self._unfinished, self._threads_max):
-                with suppress(RuntimeError):  # Python 3.12 may start no thread after the main one has ended
+                with suppress(RuntimeError):  # Python starts no threads while it shuts down
                     self._add_worker()
             self._jobs.put(partial(_run, future, partial(work, *args, **kwargs)))
         return future
@@ -66,7 +63,7 @@ class DaemonPool(ThreadPoolExecutor):
                 self._unfinished -= 1
 
 
-def _run(future: Future[T], work: Callable[[], T]) -> None:
+def _run[T](future: Future[T], work: Callable[[], T]) -> None:
     if future.set_running_or_notify_cancel():
         try:
             future.set_result(work())

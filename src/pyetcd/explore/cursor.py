@@ -11,7 +11,6 @@ the speed, because every request starts where the previous one has ended.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
@@ -25,8 +24,6 @@ PAGE_BYTES = 2 << 20
 WINDOWS_FROM_KEYS = 5000  # counting fewer costs less than one more request
 WINDOW_FACTOR = 4
 NUMBER_BYTES = 256  # of a key
-
-T = TypeVar("T")
 
 
 class Cursor:
@@ -90,7 +87,7 @@ class Cursor:
             self.done += len(page)
             yield page
 
-    def progress(self, result: T) -> Progress[T]:
+    def progress[T](self, result: T) -> Progress[T]:
         return Progress(self.done, self.total, result)
 
     def _move_to(self, end: bytes) -> None:

@@ -9,7 +9,6 @@ import json
 import re
 from collections.abc import Iterator
 from functools import lru_cache, partial
-from typing import TypeAlias
 
 import yaml
 
@@ -23,7 +22,7 @@ _JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0
 _JSON_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"(?P<colon>\s*+:)?|[{}]|NaN|-?Infinity')
 _LOADER = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
 
-Tree: TypeAlias = "str | bool | list[Tree] | dict[str, Tree] | None"
+type Tree = str | bool | list[Tree] | dict[str, Tree] | None
 
 
 class Bare(str):

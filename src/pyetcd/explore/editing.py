@@ -107,6 +107,6 @@ def _check(client: Client, key: bytes, mod_revision: int) -> None:
 def _conflict(client: Client, key: bytes, mod_revision: int) -> Conflict:
     try:
         original = client.get(key, revision=mod_revision) if mod_revision > 0 else None
-    except (Compacted, FutureRevision):
+    except Compacted, FutureRevision:
         original = None
     return Conflict(key, client.get(key), original)

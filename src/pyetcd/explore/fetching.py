@@ -36,7 +36,7 @@ def debug_variables(target: Target, tls: Tls | None, seconds: float) -> dict[str
     """Return a member's `/debug/vars`, or nothing if they are out of reach."""
     try:
         return {**json.loads(text_at(target, "/debug/vars", tls, seconds))}
-    except (Unknown, ValueError, TypeError):
+    except Unknown, ValueError, TypeError:
         return {}
 
 

@@ -31,7 +31,7 @@ def changed_fields(old: bytes, new: bytes) -> list[FieldChange]:
     """Compare two Kubernetes objects, or JSON or YAML documents. Other values have no fields."""
     try:
         found = list(_changes("", _tree(old), _tree(new), 0))
-    except (Refused, kubernetes.NoObject, UnicodeError):
+    except Refused, kubernetes.NoObject, UnicodeError:
         return []
     return [each for each in found if not each.path.startswith(BOOKKEEPING)] or found
 

@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Literal, TypeVar
+from typing import Literal
 
 from pyetcd.client.admin_results import Status
 from pyetcd.client.blocking.client import Client
@@ -26,9 +26,6 @@ BYTES_MAX = 64_000_000
 EVENT_BYTES = 300  # of memory, besides the key and the value
 SILENCE_SECONDS = 0.25  # a watch that is silent this long gets a progress request
 REPLY_SECONDS = 0.02
-
-Step = TypeVar("Step")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +73,7 @@ def stretch(client: Client, cursor: Cursor, *, whole: bool) -> Stretch:
     return Stretch(oldest, max(oldest, last - affordable), last)
 
 
-def over_kept_history(
+def over_kept_history[Step, T](
     client: Client, cursor: Cursor, read: Callable[[Stretch], Generator[Step, None, T]], *, whole: bool
 ) -> Generator[Step, None, T]:
     """Run `read` on a stretch, and start again with what is left whenever a compaction overtakes it."""

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import TypeAlias
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import Compacted, FutureRevision
@@ -20,7 +19,7 @@ from pyetcd.explore.changes import RevertPlan, Written, plan_revert, write
 from pyetcd.explore.keys import count_keys
 from pyetcd.explore.work import Refused, Work
 
-Archived: TypeAlias = Callable[[bytes, int], Iterable[KeyValue]]
+type Archived = Callable[[bytes, int], Iterable[KeyValue]]
 """Returns the keys under a prefix as of a revision, in order."""
 
 

@@ -101,7 +101,7 @@ def diff(old: bytes | None, new: bytes | None) -> list[str]:
 def _attempt(read: Callable[[bytes], str | None], value: bytes) -> str | None:
     try:
         return read(value)
-    except (Refused, UnicodeError):
+    except Refused, UnicodeError:
         return None
 
 

@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Generator
 from dataclasses import dataclass
-from typing import Generic, TypeAlias, TypeVar
-
-T = TypeVar("T")
 
 
 class Refused(ValueError):
@@ -15,7 +12,7 @@ class Refused(ValueError):
 
 
 @dataclass(frozen=True)
-class Progress(Generic[T]):
+class Progress[T]:
     """`done` of `total` items are handled. The total is counted at the start, so `done` may pass it."""
 
     done: int
@@ -23,10 +20,10 @@ class Progress(Generic[T]):
     result: T
 
 
-Work: TypeAlias = Generator[Progress[T], None, None]
+type Work[T] = Generator[Progress[T]]
 """Yields at least once. Nothing runs between two steps, so the caller stops the work by not iterating."""
 
 
-def finish(work: Work[T]) -> T:
+def finish[T](work: Work[T]) -> T:
     """Run the work to its end, and return the result of its last step."""
     return deque(work, maxlen=1)[0].result

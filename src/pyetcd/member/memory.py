@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from sys import getsizeof
-from typing import Final, TypeVar
+from typing import Final
 
 from pyetcd.base.metrics import Registry
 from pyetcd.member.member import Member
@@ -18,8 +18,6 @@ from pyetcd.raft.storage import MemoryStorage
 from pyetcd.store.mvcc.index import KeyIndex
 from pyetcd.store.mvcc.origins import VERSION_MAX
 from pyetcd.store.mvcc.past import WIDTH
-
-Value = TypeVar("Value")
 
 SAMPLED_KEYS: Final = 256
 SAMPLED_VALUES: Final = 2  # at each end of each shard
@@ -86,7 +84,7 @@ def _past_bytes(index: KeyIndex, revisions: int) -> float:
     return singles * INT_BYTES + (keys - singles) * BYTEARRAY_BYTES + max(revisions - singles, 0) * WIDTH
 
 
-def _ends(shards: Sequence[dict[bytes, Value]]) -> Iterator[Value]:
+def _ends[Value](shards: Sequence[dict[bytes, Value]]) -> Iterator[Value]:
     """Yield the oldest and the newest values."""
     for shard in shards:
         yield from islice(shard.values(), SAMPLED_VALUES)

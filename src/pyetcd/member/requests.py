@@ -15,7 +15,7 @@ Rules that hold here:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from pyetcd._native import Meta
 from pyetcd.proto.plain_put import Request
@@ -24,8 +24,7 @@ from pyetcd.store.auth.caller import Caller
 from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.left_out import LeftOut
 
-Token = TypeVar("Token")
-Done = Callable[[Token, Answer | None, Exception | None], None]
+type Done[Token] = Callable[[Token, Answer | None, Exception | None], None]
 
 MAX_WAITING = 100_000  # beyond it, `Writes` refuses senders that have a backlog
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
@@ -75,7 +74,7 @@ class LoggedRequest:
         self.left_out: LeftOut | None = None  # set if its client takes the answer in pieces
 
 
-class Waiter(LoggedRequest, Generic[Token]):
+class Waiter[Token](LoggedRequest):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
     __slots__ = ("call", "done", "may_repeat", "meta", "moved", "sender", "since", "term", "token")
@@ -130,7 +129,7 @@ class Waiters:
     def __len__(self) -> int:
         return len(self._by_header)
 
-    def add(
+    def add[Token](
         self,
         kind: int,
         tag: bytes,

@@ -43,7 +43,7 @@ def lookup(name: str) -> list[SrvRecord]:
     for full in [name] if name.endswith(".") else [name, *names] if is_full else [*names, name]:
         try:
             answer = resolver.resolve(full, "SRV")
-        except (NXDOMAIN, NoAnswer):
+        except NXDOMAIN, NoAnswer:
             why = "no such host"
         except DNSException as error:
             why = str(error)

@@ -144,7 +144,7 @@ def port_number(port: str) -> int:
 
     try:
         return socket.getservbyname(port.lower(), "tcp")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise UrlError(f"lookup tcp/{port}: unknown port") from None
 
 

@@ -18,7 +18,7 @@ Rules that hold here:
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from google.protobuf.internal import api_implementation
 from google.protobuf.message import DecodeError, Message
@@ -35,8 +35,7 @@ DISCARDED_LEVELS: Final = 16  # one call of DiscardUnknownFields reaches further
 GO_LEVELS: Final = 4999  # the transactions that fit into Go's limit of 10,000 nested messages
 TOO_DEEP: Final = "grpc: error unmarshalling request: proto: exceeded maximum recursion depth"
 
-Parsed = TypeVar("Parsed", bound=Message)
-Span: TypeAlias = tuple[int, int]
+type Span = tuple[int, int]
 
 _IN_ENTRY: Final = (InternalRaftRequest.TXN_FIELD_NUMBER,)
 _IN_TXN: Final = (TxnRequest.SUCCESS_FIELD_NUMBER, TxnRequest.FAILURE_FIELD_NUMBER)
@@ -94,7 +93,7 @@ def raft_request(data: bytes) -> InternalRaftRequest:
             raise TooDeep(f"more than {MAX_LEVELS} transactions within each other") from None
 
 
-def _parse(kind: type[Parsed], data: bytes, error: DecodeError, fields_max: int) -> Parsed:
+def _parse[Parsed: Message](kind: type[Parsed], data: bytes, error: DecodeError, fields_max: int) -> Parsed:
     if _lift is None or _REASON not in str(error):
         raise error
     levels = _levels(kind, data, fields_max)

@@ -15,13 +15,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import repeat
-from typing import NamedTuple, TypeAlias, cast
+from typing import NamedTuple, cast
 
 from pyetcd.proto.lite_tables import ENUMS, MESSAGES
 
-Scalar: TypeAlias = "int | bytes | str | Message | KeyValue | Event"
-Items: TypeAlias = "list[int] | list[bytes] | list[str] | list[Message] | list[KeyValue] | list[Event]"
-Value: TypeAlias = "Scalar | Items"
+type Scalar = int | bytes | str | Message | KeyValue | Event
+type Items = list[int] | list[bytes] | list[str] | list[Message] | list[KeyValue] | list[Event]
+type Value = Scalar | Items
 
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5  # wire types
 
@@ -213,7 +213,7 @@ def as_message(item: Message | KeyValue | Event) -> Message:
 
 def _key_value(kv: Scalar) -> KeyValue:
     assert isinstance(kv, Message), f"{kv!r} is no key"
-    return KeyValue._make(map(kv.values.get, KeyValue._fields, NO_KEY))
+    return KeyValue._make(map(kv.values.get, KeyValue._fields, NO_KEY, strict=True))
 
 
 def _event(event: Scalar) -> Event:

@@ -10,7 +10,7 @@ encoding, which spells out no default value, because its bytes go into the log a
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from google.protobuf.message import Message
 
@@ -129,7 +129,7 @@ class PlainWatch:
         self.progress_notify = self.no_put = self.no_delete = self.prev_kv = self.fragment = False
 
 
-Request: TypeAlias = Message | PlainPut | PlainUpdate | PlainPuts
+type Request = Message | PlainPut | PlainUpdate | PlainPuts
 """A decoded request from the log."""
 
 

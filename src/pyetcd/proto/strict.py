@@ -21,7 +21,7 @@ unknown fields. So these rules hold:
 from __future__ import annotations
 
 import re
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import DecodeError, Message
@@ -34,14 +34,13 @@ MAX_DEPTH: Final = 600
 MAX_FIELD_NUMBER: Final = (1 << 29) - 1
 GROUP, END_GROUP = 3, 4
 
-Parsed = TypeVar("Parsed", bound=Message)
 
 _SUSPICIOUS: Final = re.compile(rb"[\x80-\xff]{9}[\x02-\xff]", re.DOTALL)
 _ENUM, _BOOL, _MESSAGE = FieldDescriptor.TYPE_ENUM, FieldDescriptor.TYPE_BOOL, FieldDescriptor.TYPE_MESSAGE
 _IN_BYTES: Final = (FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_STRING, _MESSAGE)
 
 
-def parse(kind: type[Parsed], payload: bytes) -> Parsed:
+def parse[Parsed: Message](kind: type[Parsed], payload: bytes) -> Parsed:
     """Parse a request, and raise DecodeError if Go's parser would reject it."""
     try:
         request = kind.FromString(payload)
@@ -51,7 +50,7 @@ def parse(kind: type[Parsed], payload: bytes) -> Parsed:
     return request
 
 
-def parse_logged(kind: type[Parsed], payload: bytes) -> tuple[Parsed, bytes]:
+def parse_logged[Parsed: Message](kind: type[Parsed], payload: bytes) -> tuple[Parsed, bytes]:
     """Like `parse`, but also return the bytes to put into the log."""
     try:
         request = kind.FromString(payload)
@@ -61,7 +60,7 @@ def parse_logged(kind: type[Parsed], payload: bytes) -> tuple[Parsed, bytes]:
     return request, loggable(request, payload)
 
 
-def again(kind: type[Parsed], payload: bytes, fields_max: int = MAX_FIELDS) -> Parsed:
+def again[Parsed: Message](kind: type[Parsed], payload: bytes, fields_max: int = MAX_FIELDS) -> Parsed:
     """Parse a payload that upb has rejected, by Go's rules."""
     return kind.FromString(canonical(kind, payload, fields_max))
 

@@ -9,7 +9,7 @@ Malformed input always raises `InvalidMessage`.
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.message import DecodeError
 from google.protobuf.message import Message as ProtobufMessage
@@ -38,7 +38,6 @@ from pyetcd.raft.types import (
 
 IDS_CACHED: Final = 64
 
-_P = TypeVar("_P", bound=ProtobufMessage)
 _TYPES: Final = list(MessageType)  # by number
 _ENTRY_TYPES: Final = list(EntryType)
 _TO: Final = 0x10  # tags of the fields of Message
@@ -352,7 +351,7 @@ def _refuse_unknown(parsed: ProtobufMessage, enum_field: int) -> None:
         raise InvalidMessage("unknown kind of membership change")
 
 
-def _parse(into: _P, data: bytes) -> _P:
+def _parse[P: ProtobufMessage](into: P, data: bytes) -> P:
     try:
         into.ParseFromString(data)
     except DecodeError as error:

@@ -77,7 +77,7 @@ class RaftLog:
     def term_or_zero(self, index: int) -> int:
         try:
             return self.term(index)
-        except (Compacted, Unavailable):
+        except Compacted, Unavailable:
             return 0
 
     def last_term(self) -> int:
@@ -89,7 +89,7 @@ class RaftLog:
             return False
         try:
             return self.term(index) == term
-        except (Compacted, Unavailable):
+        except Compacted, Unavailable:
             return False
 
     def is_up_to_date(self, index: int, term: int) -> bool:
@@ -203,7 +203,7 @@ class RaftLog:
         while index > 0:
             try:
                 ours = self.term(index)
-            except (Compacted, Unavailable):
+            except Compacted, Unavailable:
                 return index, 0
             if ours <= term:
                 return index, ours

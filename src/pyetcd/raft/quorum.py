@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 EVERYTHING: Final = 2**64 - 1
 
 
-Majority: TypeAlias = frozenset[int]
+type Majority = frozenset[int]
 
 
 class Vote(Enum):

@@ -37,7 +37,7 @@ def raise_limit() -> int:
     if soft != hard:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-        except (OSError, ValueError):  # some kernels refuse an unlimited soft limit
+        except OSError, ValueError:  # some kernels refuse an unlimited soft limit
             return soft
     return hard
 

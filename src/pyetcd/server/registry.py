@@ -60,7 +60,7 @@ class EtcdRegistry:
         with _translated():
             await self._client.put(key, value)
 
-    async def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered], None]:
+    async def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered]]:
         with _translated():
             async with self._client.watch(prefix, prefix=True, start_revision=revision) as watch:
                 while events := await watch.batch():

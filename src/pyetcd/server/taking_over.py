@@ -7,13 +7,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from pyetcd.base import logs
 from pyetcd.store.storage.bolt import DatabaseLocked
 from pyetcd.store.storage.wal import WalLocked
-
-T = TypeVar("T")
 
 POLL_SECONDS = 0.05
 PATIENCE_SECONDS = 10.0  # the wait before a warning, as in etcd
@@ -22,7 +19,7 @@ LOG_SECONDS = 3.0  # a stopping process releases the log shortly after the datab
 _log = logs.get("etcdserver")
 
 
-async def once_free(open: Callable[[], T], data_dir: str) -> T:
+async def once_free[T](open: Callable[[], T], data_dir: str) -> T:
     """Retry `open` until no other process locks the files, and return its result.
 
     Raise WalLocked if only the log stays locked: two members are then configured with the same log.

@@ -94,7 +94,7 @@ class Process:
                     if not self._control.poll(max(0, deadline - time.monotonic())):
                         raise NoAnswer(f"it did not answer in {timeout_seconds:g} s")
                     self._received.update([self._control.recv()])
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 raise NoAnswer("it has exited") from None
             return self._received[tag]
 

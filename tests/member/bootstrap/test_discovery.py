@@ -53,7 +53,7 @@ class FakeRegistry:
         self._fail()
         self.set(key, value)
 
-    async def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered], None]:
+    async def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered]]:
         seen = set(self.keys)
         if self.compactions:
             self.compactions -= 1

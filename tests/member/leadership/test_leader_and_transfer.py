@@ -6,7 +6,7 @@ import asyncio
 import gc
 import weakref
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -23,12 +23,11 @@ from tests.member import virtual_time
 from tests.member.small_cluster import member, membership
 from tests.support.member.fake_node import FakeNode
 
-T = TypeVar("T")
 TIMEOUT_SECONDS = 7.0
 URLS = ("http://m2:1", "http://m2:2")
 
 
-def play(scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:
+def play[T](scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:
     return virtual_time.run(scenario())
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -18,12 +18,10 @@ from tests.member import virtual_time
 from tests.member.small_cluster import member
 from tests.support.member.reconfiguration import LEARNER, World
 
-T = TypeVar("T")
-
 URL = "http://new:2380"
 
 
-def play(scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:
+def play[T](scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:
     return virtual_time.run(scenario())
 
 

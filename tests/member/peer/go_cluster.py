@@ -7,7 +7,6 @@ import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -17,7 +16,6 @@ from tests.support.cluster_stage import need_mark
 from tests.support.ports import free_port
 
 READY_SECONDS = 60.0
-Answer = TypeVar("Answer", bound=Message)
 STOP_SECONDS = 20.0
 
 
@@ -57,7 +55,7 @@ class GoMember:
         """Waits for the member to serve."""
         self.call("KV/Put", PutRequest(key=key, value=value), PutResponse)
 
-    def call(self, path: str, request: Message, response: type[Answer]) -> Answer:
+    def call[Answer: Message](self, path: str, request: Message, response: type[Answer]) -> Answer:
         """Call a method such as "KV/Range", and retry while the member may still be starting."""
         method = self.channel.unary_unary(
             f"/etcdserverpb.{path}",

@@ -299,7 +299,7 @@ def test_whatever_comes_is_a_failure_or_an_answer(status: int, body: bytes) -> N
         ):
             try:
                 run(call)
-            except (CallFailed, EtcdError):
+            except CallFailed, EtcdError:
                 pass
 
 

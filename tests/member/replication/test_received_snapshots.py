@@ -132,7 +132,7 @@ async def read_all_along(leader: Member, other: Member, journal: Journal, linear
                     await other.read_barrier()
                 work = other.store.range(EVERYTHING)
                 answer = work if isinstance(work, Answer) else await other.jobs.run(work)
-            except (errors.LEADER_CHANGED, errors.TIMEOUT):
+            except errors.LEADER_CHANGED, errors.TIMEOUT:
                 continue
             kvs = RangeResponse.FromString(b"".join(answer.body)).kvs
             is_right = tuple((kv.key, kv.value) for kv in kvs) == journal.states[answer.revision]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
@@ -45,8 +45,6 @@ NOTICE_SECONDS = 8.0  # eight of the archive's intervals
 ROOM_SECONDS = 120.0  # with tiny slices, a slow machine compacts and defragments for half a minute
 CATCH_UP_SECONDS = 120.0  # and it needs 40 s for 40 watchers that are behind, if no two may share a round
 
-T = TypeVar("T")
-
 
 class Settling:
     """Checks one run whose faults are over."""
@@ -62,7 +60,7 @@ class Settling:
         self._run.raise_failures()
         return has_come
 
-    def _ask(
+    def _ask[T](
         self, work: Callable[[], Coroutine[Any, Any, T]], what: str, seconds: float = SETTLE_SECONDS
     ) -> T:
         """Retry `work`, and raise Violation if it still fails after `seconds`. A single attempt may

@@ -12,7 +12,6 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 from google.protobuf.empty_pb2 import Empty
 
@@ -47,8 +46,6 @@ REST_SECONDS = 31.0  # the autopilot's longest, after a replacement that the las
 KV = "/etcdserverpb.KV/"
 LEDGER, LEDGER_END = b"ledger/", b"ledger0"
 COMPACTIONS = (("periodic", "0"), ("periodic", "2s"), ("revision", "20"), ("size", "200000"))
-
-T = TypeVar("T")
 
 
 class Disaster:
@@ -320,7 +317,7 @@ class Disaster:
                 raise Violation(f"the recovery fails at {world.now:.3f}: {otherwise}: {failures}")
             await asyncio.sleep(0.05)
 
-    async def _insist(self, work: Callable[[], Awaitable[T]], what: str) -> T:
+    async def _insist[T](self, work: Callable[[], Awaitable[T]], what: str) -> T:
         trouble = None
         for _ in range(20):
             try:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.message import Message
 
@@ -48,8 +48,6 @@ RANGE: Final = "/etcdserverpb.KV/Range"
 CHOSEN_IDS: Final = 0x4C << 40  # the first of the IDs that these clients choose
 NEVER_GRANTED: Final = 0xBAD
 CALL_SECONDS: Final = 2.0
-
-Answer = TypeVar("Answer", bound=Message)
 
 
 class Held:
@@ -90,7 +88,9 @@ class Holder:
     def _any(self) -> str:
         return self._random.choice(self._members).client_address
 
-    async def _ask(self, path: str, request: Message, answer: type[Answer], address: str = "") -> Answer:
+    async def _ask[Answer: Message](
+        self, path: str, request: Message, answer: type[Answer], address: str = ""
+    ) -> Answer:
         return await unary(self._around, address or self._any(), path, request, answer, CALL_SECONDS)
 
     def _expect_end(self, held: Held, sign: str) -> None:

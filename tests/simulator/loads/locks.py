@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from google.protobuf.message import Message
 
@@ -56,8 +56,6 @@ KV, LOCKS, ELECTIONS = "/etcdserverpb.KV/", "/v3lockpb.Lock/", "/v3electionpb.El
 PATIENCES_SECONDS = (0.002, 0.01, 0.05, 0.5, 2.0, 8.0)  # the short ones end while an entry is on its way
 CALL_SECONDS = 2.0
 ATTEMPTS_MAX = 6
-
-Answer = TypeVar("Answer", bound=Message)
 
 
 class Session(Protocol):
@@ -115,7 +113,7 @@ class Contender:
     def _any(self) -> str:
         return self._random.choice(self._members).client_address
 
-    async def _ask(self, path: str, request: Message, answer: type[Answer]) -> Answer:
+    async def _ask[Answer: Message](self, path: str, request: Message, answer: type[Answer]) -> Answer:
         return await unary(self._around, self._any(), path, request, answer, CALL_SECONDS)
 
     # Attempts. Each returns 0, or the revision of a win: for an election, the key's create revision.

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import (
@@ -20,8 +20,6 @@ from pyetcd.config.server_config import (
 from tests.simulator.faults import injection
 from tests.simulator.world import limits
 from tests.simulator.world.cluster import MACHINES
-
-T = TypeVar("T")
 
 LOADS = {  # with the share of the runs that have each
     "clients": 0.85,
@@ -325,7 +323,7 @@ def _piloted(plan: Plan, choice: random.Random, seconds: float) -> Plan:
     )
 
 
-def _usually(choice: random.Random, usual: T, *others: T) -> T:
+def _usually[T](choice: random.Random, usual: T, *others: T) -> T:
     return usual if choice.random() < 0.7 else choice.choice(others)
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.clusters.history import Violation
 from tests.simulator.checks.autopilot_rules import Healing
@@ -49,8 +49,6 @@ from tests.simulator.world.surroundings import Surroundings
 WATCHERS = 3
 BEFORE_A_DISASTER = 0.25  # the share of a run's time
 STEP_SECONDS = 0.5
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +242,7 @@ class Run:
         self._tasks.append(self.begin(work, around))
         return self._tasks[-1]
 
-    def _await(
+    def _await[T](
         self,
         work: Callable[[], Coroutine[Any, Any, T]],
         around: Surroundings | None = None,

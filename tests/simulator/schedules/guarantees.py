@@ -93,7 +93,7 @@ async def renewed(stage: Stage, machine: Machine, lease: int, seconds: float = 0
     try:
         async with asyncio.timeout(seconds):
             return LeaseKeepAliveResponse.FromString(await stream.receive()).TTL
-    except (CallFailed, TimeoutError):
+    except CallFailed, TimeoutError:
         return 0
     finally:
         stream.close()

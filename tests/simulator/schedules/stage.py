@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -62,8 +62,6 @@ SLICED = (
 )
 LIMITS = {name: tiny for group in limits.TINY for name, tiny in group.items() if name.startswith(SLICED)}
 MANY, MANY_END = b"many/", b"many0"
-
-Answer = TypeVar("Answer", bound=Message)
 
 
 class Stage:
@@ -154,7 +152,7 @@ class Stage:
 
     # Requests
 
-    async def ask(
+    async def ask[Answer: Message](
         self,
         machine: Machine,
         path: str,

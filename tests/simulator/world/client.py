@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.message import Message
 
@@ -18,8 +18,6 @@ OWN_TIMEOUT: Final = "Deadline Exceeded"  # a member's answer with that code has
 UNAUTHENTICATED: Final = 16
 GO_CLIENT: Final = (("user-agent", "grpc-go/1.80.0"), ("client-api-version", "3.7"))
 REQUIRE_LEADER: Final = (("hasleader", "true"),)
-
-Answer = TypeVar("Answer", bound=Message)
 
 
 class CallFailed(Exception):
@@ -111,7 +109,7 @@ class _Inbox:
             news.set_result(None)
 
 
-async def unary(
+async def unary[Answer: Message](
     around: Surroundings,
     address: str,
     method: str,

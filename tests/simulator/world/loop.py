@@ -205,7 +205,7 @@ class Loop:
                     continue
                 try:
                     _call(callback, handle.args, handle.context)
-                except (SystemExit, KeyboardInterrupt):
+                except SystemExit, KeyboardInterrupt:
                     raise
                 except BaseException as error:
                     self.call_exception_handler(

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from pyetcd.store.storage.threads import in_order
 from tests.simulator.world.disk import PowerCut
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 START_SECONDS: Final = 50e-6
 
-AnyFuture: TypeAlias = "Future[Any] | asyncio.Future[Any]"
+type AnyFuture = Future[Any] | asyncio.Future[Any]
 
 
 class Threads(DirectExecutor):

@@ -100,9 +100,9 @@ class Background:
     """Jobs that wait until a test runs them."""
 
     def __init__(self) -> None:
-        self.jobs: list[Generator[None, None, None]] = []
+        self.jobs: list[Generator[None]] = []
 
-    def __call__(self, job: Generator[None, None, None]) -> None:
+    def __call__(self, job: Generator[None]) -> None:
         self.jobs.append(job)
 
     def step(self) -> None:

@@ -213,7 +213,7 @@ class Walk:
         await self.pair.close()
 
 
-def _until_result(job: Job[int], results: list[int]) -> Generator[None, None, None]:
+def _until_result(job: Job[int], results: list[int]) -> Generator[None]:
     results.append((yield from job))
 
 

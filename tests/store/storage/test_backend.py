@@ -52,7 +52,7 @@ class Appended:
         rows = [(key, value) for key, value in self.values.items() if key >= start and key < (end or b"~")]
         return rows[: limit or None]
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         while self.left:
             self.left -= 1
             yield

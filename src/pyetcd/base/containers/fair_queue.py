@@ -14,15 +14,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 FREE_BYTES: Final = 1 << 10  # a message up to this size never waits for memory
 SMALL_BYTES: Final = 16 << 10  # one up to this size never waits behind larger ones
 LIGHT_BYTES = 64 << 10  # a sender that holds no more, or is no further ahead of the clock, never waits
 
 _LARGE: Final = 1 << 60  # the number of a connection has 60 bits
-
-Item = TypeVar("Item")
 
 
 def sender_of(connection: int, is_small: bool) -> int:
@@ -34,7 +32,7 @@ def connection_of(sender: int) -> int:
     return sender & ~_LARGE
 
 
-class FairQueue(Generic[Item]):
+class FairQueue[Item]:
     """Senders are numbers, and costs are in bytes."""
 
     def __init__(self) -> None:

@@ -82,7 +82,7 @@ class Block:
             keys += self.chunks[at][: count - len(keys)]
         return keys
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         """Return a job that releases the chunks in slices.
 
         Without it, dropping the last reference would free millions of keys in one step. The block stays
@@ -367,7 +367,7 @@ class KeyList:
     def __iter__(self) -> Iterator[bytes]:
         return chain.from_iterable(self._chunks)
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         """Empty the list and return a job that frees the keys in slices."""
         chunks = self._chunks
         self._chunks, self._lasts, self._sizes, self._length = [], [], [], 0
@@ -403,7 +403,7 @@ def in_order(batches: Iterable[list[bytes]]) -> Generator[None, None, KeyList]:
     return keys
 
 
-def _freed(chunks: list[list[bytes]]) -> Generator[None, None, None]:
+def _freed(chunks: list[list[bytes]]) -> Generator[None]:
     while chunks:
         del chunks[-FREED_CHUNKS:]
         yield

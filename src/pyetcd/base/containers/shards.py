@@ -9,13 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator
 from itertools import chain
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 # Not a power of two, because a dictionary picks its slots from the lowest bits of the same hash.
 SHARDS: Final = 61
@@ -27,7 +25,7 @@ def part_of(key: object) -> int:
     return number % SHARDS
 
 
-class Shards(Generic[Key, Value]):
+class Shards[Key, Value]:
     """An unordered subset of the `dict` interface.
 
     A key is stored in `parts[part_of(key)]`. A caller that needs several lookups can select the part
@@ -70,7 +68,7 @@ class Shards(Generic[Key, Value]):
     def __iter__(self) -> Iterator[Key]:
         return chain.from_iterable(self.parts)
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         """Remove all entries, one part per step."""
         for part in self.parts:
             if part:

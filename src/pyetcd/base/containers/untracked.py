@@ -7,14 +7,10 @@ dictionaries and tuples of such values.
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from pyetcd._native import untrack
 
-Item = TypeVar("Item")
 
-
-def untracked(items: list[Item]) -> list[Item]:
+def untracked[Item](items: list[Item]) -> list[Item]:
     """Untrack the list and return it. Its items must never be part of a cycle."""
     untrack(items)
     return items

@@ -225,7 +225,7 @@ _spaced = json.JSONEncoder(ensure_ascii=False, default=_render, check_circular=F
 def _encode(encode: Callable[[object], str], fields: Fields) -> str:
     try:
         return encode(fields)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         # Non-string keys, cycles and NaN are rare. A simplified value is better than a lost line.
         return encode(_plain(fields, 8))
 

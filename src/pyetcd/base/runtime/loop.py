@@ -9,12 +9,9 @@ import time
 from collections.abc import Callable, Coroutine
 from contextlib import closing
 from contextvars import Context
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 import uvloop
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 CLOCK_SECONDS = 0.001  # the resolution of libuv's clock
 
@@ -27,7 +24,7 @@ class Loop(uvloop.Loop):
 
     time = staticmethod(time.monotonic)
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
         callback: Callable[[*Ts], object],
@@ -39,7 +36,7 @@ class Loop(uvloop.Loop):
         return super().call_later(delay, callback, *args, context=context)
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     """Like `asyncio.run`, but on a `Loop`. Raises OSError if the host denies what the loop needs."""
     with closing(main), asyncio.Runner(loop_factory=_checked_loop) as runner:
         return runner.run(main)

@@ -7,12 +7,9 @@ future. So everything that the failed call refers to would stay in memory until 
 from __future__ import annotations
 
 import asyncio
-from typing import Generic, TypeVar
-
-Result = TypeVar("Result")
 
 
-class Outcome(Generic[Result]):
+class Outcome[Result]:
     """Only the first result or error counts, and none does after the waiter was cancelled."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:

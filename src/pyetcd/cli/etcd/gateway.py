@@ -127,7 +127,7 @@ def _addresses(host: str) -> list[str] | None:
         return None
     try:
         return [str(address[0]) for *_, address in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return None
 
 

@@ -68,7 +68,7 @@ def hash_of(pin: Pin, revision: int) -> KeyValueHash:
         return finish(store.hash_kv(revision))
 
 
-def _run_now(job: Generator[None, None, None]) -> None:
+def _run_now(job: Generator[None]) -> None:
     for _ in job:
         pass
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from os.path import normpath
-from typing import Final, TypeVar
+from typing import Final
 
 from pyetcd.base import logs
 from pyetcd.base.gotext import os_error
@@ -16,8 +16,6 @@ from pyetcd.cli.exits import ERROR, PANIC, Exit
 from pyetcd.store.storage.backend import Backend
 from pyetcd.store.storage.bolt import Database, DatabaseError, DatabaseLocked, NotADatabase
 from pyetcd.store.storage.files import Files
-
-T = TypeVar("T")
 
 LOCK_RETRY_SECONDS: Final = 0.05
 
@@ -84,7 +82,7 @@ def reason(error: DatabaseError | OSError) -> str:
     return str(error)
 
 
-def patiently(open_it: Callable[[], T], timeout_ns: int) -> T:
+def patiently[T](open_it: Callable[[], T], timeout_ns: int) -> T:
     """Retry while the database is locked. Raise DatabaseLocked after `timeout_ns`; 0 waits forever."""
     end = time.monotonic_ns() + timeout_ns
     while True:

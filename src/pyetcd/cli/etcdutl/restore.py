@@ -211,7 +211,7 @@ class Restoration:
         """Whether it holds no more than a newly mounted volume does, beside what the autopilot has left."""
         try:
             names = self._files.listdir(directory)
-        except (FileNotFoundError, NotADirectoryError):  # a dangling link, or a file
+        except FileNotFoundError, NotADirectoryError:  # a dangling link, or a file
             return False
         return all(name in (*OF_THE_FILE_SYSTEM, SEEN_CLUSTER) or ASIDE in name for name in names)
 

@@ -219,7 +219,7 @@ class AsyncAuth:
         """Return whether authentication is on. This needs no permission."""
         try:
             return (await self._read("AuthStatus")).flag("enabled")
-        except (errors.AuthenticationFailed, errors.PermissionDenied):
+        except errors.AuthenticationFailed, errors.PermissionDenied:
             return True
         except errors.EtcdError as error:
             if error.code != UNIMPLEMENTED:

@@ -279,7 +279,7 @@ class Balancer:
             finally:
                 endpoint.next_check_at[probe] = now + self.step_seconds
 
-        with suppress(RuntimeError):  # Python 3.12 starts no threads at exit
+        with suppress(RuntimeError):  # Python starts no threads while it shuts down
             runtime.spawn(check, "pyetcd-probe")
 
     async def _find_better(self, suspect: Endpoint, probe: Probe) -> tuple[Endpoint, bool] | None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TypeVar
 
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
@@ -12,11 +11,10 @@ from pyetcd.client.aio.workers import Job
 from pyetcd.client.log import logger
 from pyetcd.client.thread_lock import ThreadLock
 
-T = TypeVar("T")
 OnState = Callable[[bool], object]
 
 
-def checked(callback: T, name: str) -> T:
+def checked[T](callback: T, name: str) -> T:
     """Return a callback or None. Raise TypeError now, rather than fail to call it later."""
     if callback is not None and not runtime.can_invoke(callback):
         raise TypeError(
@@ -25,7 +23,7 @@ def checked(callback: T, name: str) -> T:
     return callback
 
 
-async def call_back(callback: Callable[[T], object], argument: T, failure: str, *details: object) -> None:
+async def call_back[T](callback: Callable[[T], object], argument: T, failure: str, *details: object) -> None:
     """Call `callback`. If it raises, log the message `failure` with its `details`."""
     try:
         await runtime.invoke(callback, argument)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import builtins
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Literal, Self, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Literal, Self, Unpack, overload
 
 from pyetcd.client import codec, errors, txn
 from pyetcd.client.aio import runtime
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from pyetcd.client.aio.registration import AsyncRegistration
     from pyetcd.client.aio.semaphore import AsyncSemaphore
 
-T = TypeVar("T")
 
 LOCAL_RANGE = Rpc("KV/Range", RESPONDS, repeatable=True)
 PUT = Rpc("KV/Put")
@@ -125,7 +124,7 @@ class AsyncClient(runtime.Startable):
     @overload
     async def get_text(self, key: Data, *, timeout: float | None = None) -> str | None: ...
     @overload
-    async def get_text(self, key: Data, default: T, *, timeout: float | None = None) -> str | T: ...
+    async def get_text[T](self, key: Data, default: T, *, timeout: float | None = None) -> str | T: ...
     async def get_text(self, key: Data, default: object = None, *, timeout: float | None = None) -> object:
         """Return a key's value as text, or `default` if the key does not exist."""
         item = await self.get(key, timeout=timeout)
@@ -295,7 +294,7 @@ class AsyncClient(runtime.Startable):
 
         return await self.transact(attempt, timeout=timeout)
 
-    async def transact(
+    async def transact[T](
         self,
         function: Callable[[AsyncTransaction], Awaitable[T]],
         *conditions: Condition,
@@ -485,6 +484,6 @@ class AsyncClient(runtime.Startable):
         rpc = Rpc(method.removeprefix("/etcdserverpb."), RESPONDS, repeatable=repeatable)
         return await self._connection.call(rpc, request, self._connection.deadline(timeout))
 
-    async def _run(self, rpc: Rpc, operation: Operation[T], timeout: float | None) -> T:
+    async def _run[T](self, rpc: Rpc, operation: Operation[T], timeout: float | None) -> T:
         connection = self._connection
         return operation.decode(await connection.call(rpc, operation.request, connection.deadline(timeout)))

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
 from functools import partial, update_wrapper, wraps
 from math import inf
 from types import MethodType
-from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 from weakref import WeakValueDictionary, finalize
 
 from pyetcd._native import Calls, Channel, Wake
@@ -26,9 +26,6 @@ from pyetcd.client.policy import Reply, failure
 if TYPE_CHECKING:
     import asyncio
 
-T = TypeVar("T")
-_P = ParamSpec("_P")
-_Resource = TypeVar("_Resource", bound="Startable")
 DRAIN_MAX = 1024
 _WORKERS_MAX = 64  # tasks that share one kind of background work
 _STEP_PAUSE_SECONDS = 0.05  # so that a loop which ends at once leaves no unfinished task
@@ -262,7 +259,9 @@ class Startable:
         return self._start().__await__()
 
 
-def _unstarted(kind: Callable[_P, _Resource], /, *arguments: _P.args, **options: _P.kwargs) -> _Resource:
+def _unstarted[**P, Resource: Startable](
+    kind: Callable[P, Resource], /, *arguments: P.args, **options: P.kwargs
+) -> Resource:
     """Create a resource without starting it."""
     return kind(*arguments, **options)
 
@@ -284,11 +283,11 @@ class _Eager(partial[Any]):
         return self if instance is None else MethodType(self, instance)
 
 
-def eager(method: Callable[_P, Awaitable[T]]) -> Callable[_P, Coroutine[Any, Any, T]]:
+def eager[**P, T](method: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Decorate a method that starts in its caller, even if another task runs its coroutine."""
 
     @wraps(method)
-    async def awaiting(*arguments: _P.args, **options: _P.kwargs) -> T:
+    async def awaiting(*arguments: P.args, **options: P.kwargs) -> T:
         return await method(*arguments, **options)
 
     return update_wrapper(_Eager(awaiting), method)
@@ -300,7 +299,7 @@ async def sleep(seconds: float) -> None:
     await asyncio.sleep(seconds)
 
 
-async def in_thread(work: Callable[..., T], *arguments: object) -> T:
+async def in_thread[T](work: Callable[..., T], *arguments: object) -> T:
     """Run blocking work beside the loop."""
     import asyncio
 
@@ -382,7 +381,7 @@ async def shielded(cleanup: Callable[[], Coroutine[Any, Any, None]]) -> None:
     await asyncio.shield(spawn(cleanup, "pyetcd-cleanup"))
 
 
-async def invoke(callback: Callable[[T], object], argument: T) -> None:
+async def invoke[T](callback: Callable[[T], object], argument: T) -> None:
     """Call a function of the application, which may be a coroutine function."""
     from inspect import isawaitable
 

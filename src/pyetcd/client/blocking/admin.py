@@ -220,7 +220,7 @@ class Auth:
         """Return whether authentication is on. This needs no permission."""
         try:
             return (self._read("AuthStatus")).flag("enabled")
-        except (errors.AuthenticationFailed, errors.PermissionDenied):
+        except errors.AuthenticationFailed, errors.PermissionDenied:
             return True
         except errors.EtcdError as error:
             if error.code != UNIMPLEMENTED:

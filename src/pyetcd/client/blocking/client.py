@@ -6,7 +6,7 @@ from __future__ import annotations
 import builtins
 from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Literal, Self, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Literal, Self, Unpack, overload
 
 from pyetcd.client import codec, errors, txn
 from pyetcd.client.arguments import (
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from pyetcd.client.blocking.registration import Registration
     from pyetcd.client.blocking.semaphore import Semaphore
 
-T = TypeVar("T")
 
 LOCAL_RANGE = Rpc("KV/Range", RESPONDS, repeatable=True)
 PUT = Rpc("KV/Put")
@@ -126,7 +125,7 @@ class Client(runtime.Startable):
     @overload
     def get_text(self, key: Data, *, timeout: float | None = None) -> str | None: ...
     @overload
-    def get_text(self, key: Data, default: T, *, timeout: float | None = None) -> str | T: ...
+    def get_text[T](self, key: Data, default: T, *, timeout: float | None = None) -> str | T: ...
     def get_text(self, key: Data, default: object = None, *, timeout: float | None = None) -> object:
         """Return a key's value as text, or `default` if the key does not exist."""
         item = self.get(key, timeout=timeout)
@@ -293,7 +292,7 @@ class Client(runtime.Startable):
 
         return self.transact(attempt, timeout=timeout)
 
-    def transact(
+    def transact[T](
         self,
         function: Callable[[Transaction], T],
         *conditions: Condition,
@@ -483,6 +482,6 @@ class Client(runtime.Startable):
         rpc = Rpc(method.removeprefix("/etcdserverpb."), RESPONDS, repeatable=repeatable)
         return self._connection.call(rpc, request, self._connection.deadline(timeout))
 
-    def _run(self, rpc: Rpc, operation: Operation[T], timeout: float | None) -> T:
+    def _run[T](self, rpc: Rpc, operation: Operation[T], timeout: float | None) -> T:
         connection = self._connection
         return operation.decode(connection.call(rpc, operation.request, connection.deadline(timeout)))

@@ -14,7 +14,7 @@ from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.results import KeyValue
 
 
-class Observer(Generator[KeyValue | None, None, None]):
+class Observer(Generator[KeyValue | None]):
     """The generator that `observe` returns. Unlike a native one, it can be closed while its reader waits."""
 
     def __init__(self, connection: Connection, prefix: bytes) -> None:

@@ -13,12 +13,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from pyetcd._native import Guarded
 from pyetcd.client.blocking import runtime
-
-Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 class Finally:
@@ -36,7 +34,7 @@ class Finally:
     __exit__ = Guarded(_finish, _finish)
 
 
-def drops_on_error(method: Method) -> Method:
+def drops_on_error[Method: Callable[..., Any]](method: Method) -> Method:
     """Decorate a method of `Owned` that starts or ends it."""
 
     @wraps(method)
@@ -50,7 +48,7 @@ def drops_on_error(method: Method) -> Method:
     return cast(Method, dropping)
 
 
-def _guarded(method: Method) -> Method:
+def _guarded[Method: Callable[..., Any]](method: Method) -> Method:
     """Like `drops_on_error`, but a blocking method also drops it for an exception at its very start."""
     return cast(Method, runtime.guarded(drops_on_error(method), lambda owned: owned._drop()))
 

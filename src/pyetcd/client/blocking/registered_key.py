@@ -75,7 +75,7 @@ class RegisteredKey:
             former, self._value, self._written_value = self._value, value, None
             try:
                 return self._read_and_write(deadline)
-            except (errors.Unavailable, errors.OutcomeUnknown):
+            except errors.Unavailable, errors.OutcomeUnknown:
                 return False
             except errors.EtcdError:
                 if self._value is value:

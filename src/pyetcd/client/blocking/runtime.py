@@ -10,23 +10,19 @@ from __future__ import annotations
 import atexit
 import os
 import select
-import sys
 import threading
 from _queue import Empty, SimpleQueue
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, ParamSpec, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from pyetcd._native import Calls, Channel, Guarded, Wake
-from pyetcd.client import forks, green, thread_starts
+from pyetcd.client import forks, green
 from pyetcd.client.policy import Reply, failure
 from pyetcd.client.thread_lock import ThreadLock
 from pyetcd.net.dialing import Deadline
 
-T = TypeVar("T")
-_P = ParamSpec("_P")
-_Resource = TypeVar("_Resource", bound="Startable")
 DRAIN_MAX = 1024
 IDLE_POLLERS_MAX = 64
 _WORKERS_MAX = 4  # threads that share one kind of background work
@@ -36,7 +32,7 @@ at_exit = atexit.register
 guarded = Guarded
 
 
-class _Inbox(Generic[T]):
+class _Inbox[T]:
     """A queue with one reader. Any thread, greenlet or signal handler may put into it."""
 
     def __init__(self) -> None:
@@ -305,15 +301,17 @@ class Startable:
         return self
 
 
-def _unstarted(kind: Callable[_P, _Resource], /, *arguments: _P.args, **options: _P.kwargs) -> _Resource:
+def _unstarted[**P, Resource: Startable](
+    kind: Callable[P, Resource], /, *arguments: P.args, **options: P.kwargs
+) -> Resource:
     """Create a resource without starting it."""
     resource: Any = object.__new__(cast(type, kind))
     resource._starts_later = True
     resource.__init__(*arguments, **options)
-    return cast(_Resource, resource)
+    return cast(Resource, resource)
 
 
-def eager(method: Callable[_P, T]) -> Callable[_P, T]:
+def eager[**P, T](method: Callable[P, T]) -> Callable[P, T]:
     """Return `method`, all of which runs in its caller."""
     return method
 
@@ -365,7 +363,7 @@ def spawn(work: Callable[[], None], name: str) -> None:
     elif threading.get_ident() == threading.main_thread().ident:
         _start_beyond_signals(_Thread(work, name))
     else:
-        thread_starts.start(_Thread(work, name))
+        _Thread(work, name).start()
 
 
 def spawn_lasting(
@@ -389,8 +387,6 @@ def _start_beyond_signals(thread: _Thread) -> None:
         except Exception as error:
             outcome.put(error)
 
-    if sys.is_finalizing():  # Python 3.11 would start it, and never run it
-        raise RuntimeError("cannot start a thread while the interpreter ends")
     green.unpatched("_thread", "start_new_thread")(start, ())
     if error := outcome.get():
         raise error
@@ -407,7 +403,7 @@ def can_invoke(callback: object) -> bool:
     return callable(callback) and not iscoroutinefunction(callback)
 
 
-def invoke(callback: Callable[[T], object], argument: T) -> None:
+def invoke[T](callback: Callable[[T], object], argument: T) -> None:
     """Call a function of the application."""
     callback(argument)
 
@@ -417,6 +413,6 @@ def result_of(function: Callable[[], object]) -> object:
     return function()
 
 
-def in_thread(work: Callable[..., T], *arguments: object) -> T:
+def in_thread[T](work: Callable[..., T], *arguments: object) -> T:
     """Run blocking work. The caller's own thread will do."""
     return work(*arguments)

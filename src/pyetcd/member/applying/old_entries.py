@@ -34,7 +34,7 @@ def v2_request(data: bytes) -> V2Request | None:
         for number, kind, begin, end in fields(data):
             if number in (2, 3) and kind == BYTES:
                 texts[number] = data[begin:end].decode()
-    except (Malformed, UnicodeDecodeError):
+    except Malformed, UnicodeDecodeError:
         return None
     method, path = texts.get(2, ""), texts.get(3, "")
     return V2Request(method, path) if method.isupper() and path.startswith("/") else None

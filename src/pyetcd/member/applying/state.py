@@ -16,7 +16,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError, Message
 
@@ -115,7 +115,7 @@ class MembershipChanged(Effect):
         self.result = result
 
 
-Outcome: TypeAlias = Answer | Job[Answer] | Unfinished | Effect
+type Outcome = Answer | Job[Answer] | Unfinished | Effect
 
 
 class Parts(Protocol):

@@ -61,7 +61,7 @@ class DiscoveryClient(Protocol):
 
     async def put(self, key: str, value: str) -> None: ...
 
-    def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered], None]:
+    def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered]]:
         """Yield the changes from `revision` on, without end. After an error, some may be missing."""
 
     async def close(self) -> None: ...

@@ -14,12 +14,10 @@ an earlier release may have acknowledged writes behind them.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM
 from pyetcd.store.storage.wal import EntryLike, HardState, Replay
-
-E = TypeVar("E", bound=EntryLike)
 
 
 class Applied(NamedTuple):
@@ -39,7 +37,7 @@ def may_be_ahead(*, is_alone: bool, is_written_by_pyetcd: bool, is_forced: bool 
     return not is_alone and (is_forced or not is_written_by_pyetcd)
 
 
-def shortfall(replay: Replay[E], applied: Applied) -> str:
+def shortfall[E: EntryLike](replay: Replay[E], applied: Applied) -> str:
     """Say how the log lacks the database's last entry, or return "" if it has that entry."""
     index = applied.entry
     if index > replay.last_index:
@@ -51,7 +49,9 @@ def shortfall(replay: Replay[E], applied: Applied) -> str:
     return f"the log has entry {index} in term {term}, yet the database has applied it in term {applied.term}"
 
 
-def damage(replay: Replay[E], applied: Applied, *, may_be_ahead: bool, is_forced: bool = False) -> str:
+def damage[E: EntryLike](
+    replay: Replay[E], applied: Applied, *, may_be_ahead: bool, is_forced: bool = False
+) -> str:
     """Say why no start may go on from this log, or return "". The database has reached the log's marker."""
     if lacking := shortfall(replay, applied):
         if may_be_ahead and not applied.term and not is_forced:  # a log cannot go on from an unknown term
@@ -64,7 +64,7 @@ def damage(replay: Replay[E], applied: Applied, *, may_be_ahead: bool, is_forced
     )
 
 
-def _disorder(replay: Replay[E], applied: Applied) -> str:
+def _disorder[E: EntryLike](replay: Replay[E], applied: Applied) -> str:
     """Say which unapplied entries cannot belong to the log, or return ""."""
     if replay.returned_from > applied.entry:
         return (
@@ -79,7 +79,7 @@ def _disorder(replay: Replay[E], applied: Applied) -> str:
     return ""
 
 
-def repaired_state(replay: Replay[E], applied: Applied) -> HardState:
+def repaired_state[E: EntryLike](replay: Replay[E], applied: Applied) -> HardState:
     """Return the hard state with all that the entries prove. It follows them, so a crash may have lost it.
 
     Every applied entry is committed. So is each change of members but the last, because a leader proposes one
@@ -95,11 +95,11 @@ def repaired_state(replay: Replay[E], applied: Applied) -> HardState:
     return HardState(state.term, state.vote, commit)
 
 
-def commit_of(replay: Replay[E]) -> int:
+def commit_of[E: EntryLike](replay: Replay[E]) -> int:
     """Return the commit index that the log itself records."""
     return max(replay.marker.index, (replay.hard_state or HardState()).commit)
 
 
-def _term_at(replay: Replay[E], index: int) -> int:
+def _term_at[E: EntryLike](replay: Replay[E], index: int) -> int:
     marker = replay.marker
     return marker.term if index == marker.index else replay.entries[index - marker.index - 1].term

@@ -31,7 +31,7 @@ from pyetcd.base import logs
 from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.applying.old_entries import v2_request, v2_value
 from pyetcd.member.applying.position import conf_state_json
-from pyetcd.member.bootstrap.invariants import Applied, E, commit_of, shortfall
+from pyetcd.member.bootstrap.invariants import Applied, commit_of, shortfall
 from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.raft import ConfState, EntryType, InvalidMessage
 from pyetcd.raft.codec import decode_conf_state
@@ -83,7 +83,7 @@ class LogTail(NamedTuple):
     applied: int
 
     @staticmethod
-    def of(replay: Replay[E], applied: Applied) -> LogTail:
+    def of[E: EntryLike](replay: Replay[E], applied: Applied) -> LogTail:
         """Take a log's entries. If it lacks the database's last one, the uncommitted ones prove nothing."""
         marker, entries = replay.marker, replay.entries
         if applied.entry > marker.index and shortfall(replay, applied):
@@ -222,7 +222,7 @@ def stored_conf_state(backend: Buckets) -> ConfState | None:
             voters_outgoing=_sorted_ids(state.get("voters_outgoing")),
             learners_next=_sorted_ids(state.get("learners_next")),
         )
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         return None
 
 
@@ -269,7 +269,7 @@ def _at_marker(files: Files, data_dir: DataDir, marker: Marker) -> tuple[Roster 
         return Roster((), ()), None
     try:
         snapshot = snap.decode(files.read(_snap_path(data_dir, marker)))
-    except (FileNotFoundError, snap.SnapError):
+    except FileNotFoundError, snap.SnapError:
         return None, None
     return _in_v2_store(snapshot.data), _decode_sorted(snapshot.conf_state)
 

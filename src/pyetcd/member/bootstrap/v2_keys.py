@@ -10,7 +10,7 @@ from typing import Any, Final
 from pyetcd.base import logs
 from pyetcd.member.applying.old_entries import v2_request
 from pyetcd.member.bootstrap.checks import CannotOpen
-from pyetcd.member.bootstrap.invariants import E, commit_of
+from pyetcd.member.bootstrap.invariants import commit_of
 from pyetcd.proto.splice import VARINT, fields
 from pyetcd.store.cluster.datadir import DataDir
 from pyetcd.store.storage.files import Files
@@ -33,7 +33,7 @@ def has_v2_store(backend: BucketReader) -> bool:
     return (storage_version(backend) or (0, 0)) < (3, 6)
 
 
-def v2_keys(files: Files, data_dir: DataDir, replay: Replay[E]) -> list[str]:
+def v2_keys[E: EntryLike](files: Files, data_dir: DataDir, replay: Replay[E]) -> list[str]:
     """Return the v2 keys that the last `.snap` file and the entries after it leave."""
     snapshot = Snapshots(files, data_dir.snap).load()
     paths = _paths(b"" if snapshot is None else snapshot.data, replay.entries, commit_of(replay))

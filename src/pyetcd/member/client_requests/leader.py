@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from pyetcd.member.peer.answers import CallFailed
 from pyetcd.net.urls import Url, UrlError, parse_urls
@@ -16,8 +16,6 @@ from pyetcd.store.cluster.membership import Membership
 
 ASKED_AT_ONCE: Final = 64
 RETRY_SECONDS: Final = 0.05
-
-T = TypeVar("T")
 
 
 class WeLead(Exception):
@@ -51,7 +49,7 @@ class Leader:
             if asked != self._node.lead and not attempt.expired():
                 attempt.reschedule(0)
 
-    async def ask(
+    async def ask[T](
         self, question: Callable[[Url], Awaitable[T]], is_repeatable: bool = False, is_urgent: bool = False
     ) -> T:
         """Call `question` with the leader's URLs until it succeeds.

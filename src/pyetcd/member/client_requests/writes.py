@@ -17,7 +17,7 @@ import math
 from collections.abc import Callable, Collection, Set
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
 
@@ -42,7 +42,7 @@ from pyetcd.member.peer.activity import connected_since
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.proposals import THIS_MEMBER
-from pyetcd.member.requests import MAX_WAITING, QUEUED, Done, Token, Waiter, Waiters
+from pyetcd.member.requests import MAX_WAITING, QUEUED, Done, Waiter, Waiters
 from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
@@ -64,7 +64,6 @@ MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
 PUBLISH_RETRY_SECONDS: Final = 0.1
 QUEUE_POLL_SECONDS: Final = 0.5
 
-Call = TypeVar("Call", bound=int | None)
 
 _log = logs.get("member")
 _RAFT = InternalRaftRequest
@@ -161,7 +160,7 @@ class Writes:
         # The feature gate PriorityRequest prefers revocations of leases, because they make room.
         self._priority_kind = _RAFT.LEASE_REVOKE_FIELD_NUMBER if config.feature("PriorityRequest") else 0
 
-    def propose(
+    def propose[Call: int | None](
         self,
         kind: int,
         payload: bytes,
@@ -401,7 +400,7 @@ class Writes:
         self._waits_for_backend = False
         self._turn.run()
 
-    def propose_as_leader(
+    def propose_as_leader[Token](
         self, term: int, kind: int, payload: bytes, request: Request, done: Done[Token], token: Token
     ) -> None:
         """Like `propose`, but the request fails unless this member still leads in `term`."""

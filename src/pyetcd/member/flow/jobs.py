@@ -22,7 +22,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 from pyetcd._native import FAILURES, Meta
 from pyetcd.base.containers.fair_queue import FREE_BYTES, LIGHT_BYTES, FairQueue, sender_of
@@ -32,8 +32,7 @@ from pyetcd.member.flow.response_budget import TURN_BYTES, ResponseBudget
 from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto import errors
 
-Result = TypeVar("Result")
-Job = Generator[None, None, Result]
+type Job[Result] = Generator[None, None, Result]
 
 MAX_RUNNING = 8  # parked jobs of one sender that go on in one turn
 TURN_SECONDS = 0.003
@@ -111,7 +110,7 @@ class Jobs:
         """The number of jobs, by `Meta.connection`."""
         return Counter(running.meta.connection for running in self._all if running.meta is not None)
 
-    def start(
+    def start[Result](
         self,
         job: Job[Result],
         done: Callable[[Result], None],
@@ -162,7 +161,7 @@ class Jobs:
         self.start(_nothing(), lambda _: resume(), lambda error: resume(), meta=meta)
         return True
 
-    async def run(self, job: Job[Result], *, goes_first: bool = False) -> Result:
+    async def run[Result](self, job: Job[Result], *, goes_first: bool = False) -> Result:
         """Run `job` and await its result."""
         outcome: Outcome[Result] = Outcome(self._loop)
         handle = self.start(job, outcome.succeed, outcome.fail, goes_first=goes_first)

@@ -109,5 +109,5 @@ def _contents(files: Files, data_dir: DataDir) -> object:
     try:
         is_whole = files.exists(data_dir.database) and wal.exists(files, data_dir.wal)
         return overview(files, data_dir) if is_whole else None
-    except (wal.WalError, OSError):
+    except wal.WalError, OSError:
         return None

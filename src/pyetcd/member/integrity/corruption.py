@@ -200,7 +200,7 @@ class Corruption(HashPoll):
                 return None
             try:
                 own = await self._hash_kv(answer.hash.hash_revision)
-            except (errors.COMPACTED, errors.FUTURE_REVISION):
+            except errors.COMPACTED, errors.FUTURE_REVISION:
                 return None
         return None if answer.hash is None else (member, answer.hash, own)
 

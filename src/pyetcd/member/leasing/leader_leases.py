@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyetcd._native import FAILURES
 from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
@@ -34,8 +34,6 @@ from pyetcd.raft import Node
 LINGER_SECONDS = 0.005
 UNDER_WAY_MAX = 32 * BATCH_MAX  # renewals; each takes up to 1 KiB while it waits
 _BUSY_RENEWALS_PER_SECOND = 200  # up to this rate, lingering would seldom find a second renewal
-
-T = TypeVar("T")
 
 
 class _Renewal(NamedTuple):
@@ -232,7 +230,7 @@ class LeaderLeases:
         for ttl, waiting in left.items():
             self._send(waiting, is_urgent=ttl == ASK_AGAIN)
 
-    async def _ask_leader(
+    async def _ask_leader[T](
         self,
         question: Callable[[Url, float], Awaitable[T]],
         again: Run,

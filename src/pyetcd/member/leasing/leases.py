@@ -19,7 +19,7 @@ from google.protobuf.message import Message
 
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.leasing.unapplied import LogIndexes, Unapplied, WholeLog
-from pyetcd.member.requests import Done, Token
+from pyetcd.member.requests import Done
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest, LeaseRevokeRequest
@@ -51,7 +51,7 @@ class CommittingBackend(Protocol):
 class Propose(Protocol):
     """Proposes an entry that only the leader of `term` may propose."""
 
-    def __call__(
+    def __call__[Token](
         self, term: int, kind: int, payload: bytes, request: Message, done: Done[Token], token: Token, /
     ) -> None: ...
 

@@ -123,7 +123,7 @@ class Unapplied:
     def _note(self, entry: Entry) -> None:
         try:
             request = decode(entry.data).request
-        except (DecodeError, EtcdError, NoRequest):  # applying skips it too
+        except DecodeError, EtcdError, NoRequest:  # applying skips it too
             return
         if isinstance(request, LeaseRevokeRequest):
             self._revocations[request.ID] = entry.index

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from pyetcd._native import Meta
 from pyetcd.member.limiting.meters import Meter, PrefixQuota, Rate
@@ -28,7 +28,7 @@ from pyetcd.store.auth.store import AuthStore
 from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.store import Store
 
-Costs: TypeAlias = dict[Meter, int]
+type Costs = dict[Meter, int]
 
 
 class WriteLimits:

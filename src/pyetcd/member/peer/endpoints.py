@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from urllib.parse import unquote
 
 from google.protobuf.message import DecodeError
@@ -66,7 +66,6 @@ NOT_PRIMARY: Final = "not a primary lessor"
 
 Headers = tuple[tuple[str, str], ...]
 Response = tuple[int, Headers, bytes]
-M = TypeVar("M", LeaseKeepAliveRequest, LeaseInternalRequest)
 
 _TEXT: Final[Headers] = (
     ("Content-Type", "text/plain; charset=utf-8"),
@@ -422,7 +421,9 @@ def path_of(request: HttpRequest) -> str:
     return unquote(request.target.partition("?")[0])
 
 
-def _lease_request(request: HttpRequest, kind: type[M]) -> M | Response:
+def _lease_request[M: (LeaseKeepAliveRequest, LeaseInternalRequest)](
+    request: HttpRequest, kind: type[M]
+) -> M | Response:
     """Parse a lease request. Return it, or an error response."""
     if request.method != "POST":
         return _error(405, "Method Not Allowed")

@@ -18,7 +18,7 @@ import base64
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from pyetcd.base import logs
 from pyetcd.base.gotext import GoValueError, parse_bool
@@ -89,7 +89,6 @@ _JSON: Final = ("Content-Type", "application/json")
 _PROTOBUF: Final = ("Content-Type", "application/protobuf")
 _INT64: Final = range(-(1 << 63), 1 << 63)
 
-T = TypeVar("T")
 
 _log = logs.get("peer")
 
@@ -143,7 +142,7 @@ class EtcdCalls:
         async def ask(url: str) -> tuple[str, ClusterInfo | None]:
             try:
                 return url, await self.members(parse_url(url), timeout_seconds)
-            except (CallFailed, UrlError):
+            except CallFailed, UrlError:
                 return url, None
 
         return {url: info for url, info in await asyncio.gather(*map(ask, urls)) if info is not None}
@@ -376,7 +375,7 @@ class EtcdCalls:
                 ).status == 200
         return False
 
-    async def _anywhere(self, member: Member, path: str, ask: Callable[[Url], Awaitable[T]]) -> T:
+    async def _anywhere[T](self, member: Member, path: str, ask: Callable[[Url], Awaitable[T]]) -> T:
         failure = CallFailed(f"member {member.hex_id} has no peer URLs")
         try:
             for text in self.urls_of(member):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.message import DecodeError
 
@@ -145,10 +145,7 @@ def parse_id(text: str) -> int:
     return parse_uint(text, base=16)
 
 
-M = TypeVar("M", LeaseKeepAliveResponse, LeaseInternalResponse)
-
-
-def parse_message(kind: type[M], body: bytes) -> M:
+def parse_message[M: (LeaseKeepAliveResponse, LeaseInternalResponse)](kind: type[M], body: bytes) -> M:
     try:
         return strict.parse(kind, body)
     except DecodeError as error:

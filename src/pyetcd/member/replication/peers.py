@@ -342,7 +342,7 @@ class Peers:
         for url in self._known_urls():
             try:
                 info = await self._calls.members(parse_url(url), self._ask_seconds)
-            except (CallFailed, UrlError):
+            except CallFailed, UrlError:
                 continue
             if info.id != self._cluster.cluster_id:
                 continue

@@ -41,7 +41,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
-from typing import TypeVar
 
 from pyetcd._native import FAILURES
 from pyetcd.base import logs
@@ -66,8 +65,6 @@ PURGE_SECONDS = 30.0
 ARCHIVE_POLL_SECONDS = 0.25
 
 _log = logs.get("member")
-
-T = TypeVar("T")
 
 
 class Retention:
@@ -304,5 +301,5 @@ class Retention:
             _log.error("failed to remove file", {"path": error.filename, "error": error})
         return []
 
-    async def _in_executor(self, work: Callable[[], T]) -> T:
+    async def _in_executor[T](self, work: Callable[[], T]) -> T:
         return await self._loop.run_in_executor(self._executor, work)

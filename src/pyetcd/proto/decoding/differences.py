@@ -116,7 +116,7 @@ def json_lines(value: bytes) -> list[str] | None:
     try:
         tree = json.loads(value, parse_int=Number, parse_float=Number, object_pairs_hook=tuple)
         return _escaped(_indented(tree, "\n"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

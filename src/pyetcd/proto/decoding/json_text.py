@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from binascii import b2a_base64
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeAlias
 
 from pyetcd.base.gotext import json_string
 from pyetcd.proto.lite import NO_KEY, Event, KeyValue, Message, fields
 
-Json: TypeAlias = "bool | int | str | bytes | Message | Mapping[str, Json] | Sequence[Json] | None"
+type Json = bool | int | str | bytes | Message | Mapping[str, Json] | Sequence[Json] | None
 
 PIECE_ITEMS = 256  # of a list
 

@@ -198,7 +198,7 @@ def _message(table: str, data: bytes, depth: int) -> Object:
             if field is None:
                 raise _Unfit
             _show(shown, field, item, depth + 1)
-        except (_Unfit, Malformed):
+        except _Unfit, Malformed:
             _show_unknown(shown, number, item, depth + 1)
     return shown
 
@@ -422,7 +422,7 @@ def _json(data: bytes) -> Json:
     """Parse JSON and preserve the spelling of its numbers. Raises NoObject."""
     try:
         found: Json = json.loads(data, parse_float=Number, parse_constant=_refuse)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise NoObject("neither an object of Kubernetes nor JSON") from None
     level: list[Json] = [found]
     for _ in range(DEPTH_MAX):

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from obstore.exceptions import AlreadyExistsError, BaseError
 from obstore.store import AzureStore, GCSStore, MemoryStore, S3Store
@@ -50,8 +50,7 @@ _LOCATION: Final = re.compile(r"\w+://([\w.-]+)(/[^?]*)?(?:\?(.*))?", re.ASCII)
 _AFTER_BAD_NAMES: Final = "0"
 _LIBRARY_ERRORS: Final = (BaseError, OSError, ValueError)
 
-Client: TypeAlias = S3Store | AzureStore | GCSStore
-Result = TypeVar("Result")
+type Client = S3Store | AzureStore | GCSStore
 
 
 class Bucket:
@@ -131,7 +130,7 @@ class Bucket:
             cause = cause_of(error, self._cloud.authority_variable) + self._why_outdated
             raise kind(f"cannot {verb} {self._location}/{name}{self._server}: {cause}") from None
 
-    def _request(self, send: Callable[[Client], Result], upload_bytes: int = 0) -> Result:
+    def _request[Result](self, send: Callable[[Client], Result], upload_bytes: int = 0) -> Result:
         """Send a request with the present credentials. Repeat it for a while if their service lags."""
         self._follow_files()
         for pause in IDENTITY_PAUSES_SECONDS:
@@ -143,7 +142,7 @@ class Bucket:
             time.sleep(pause)
         return self._send(send, upload_bytes)
 
-    def _send(self, send: Callable[[Client], Result], upload_bytes: int) -> Result:
+    def _send[Result](self, send: Callable[[Client], Result], upload_bytes: int) -> Result:
         """Send a request. If a small one meets silence, repeat it and wait longer.
 
         So a dead connection costs only the first timeout, and a very slow server still works.

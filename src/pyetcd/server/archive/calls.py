@@ -6,12 +6,9 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-Result = TypeVar("Result")
 
 
-def start_thread(work: Callable[[], Result]) -> Future[Result]:
+def start_thread[Result](work: Callable[[], Result]) -> Future[Result]:
     """Run `work` in a daemon thread. A pool's thread would block the exit while a mount hangs."""
     future: Future[Result] = Future()
     future.set_running_or_notify_cancel()
@@ -29,7 +26,7 @@ def start_thread(work: Callable[[], Result]) -> Future[Result]:
     return future
 
 
-def aside(work: Callable[..., Result], *arguments: object) -> asyncio.Future[Result]:
+def aside[Result](work: Callable[..., Result], *arguments: object) -> asyncio.Future[Result]:
     """Start a blocking call in a thread of its own.
 
     There is no timeout, because retries against a hung store would pile up.

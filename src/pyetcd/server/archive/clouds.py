@@ -337,7 +337,7 @@ def _google_keys(source: str) -> Config:
     text = _read_file(value, f"the file that {source} names") if source in _GOOGLE_FILES else value
     try:
         key = {**json.loads(text)}
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ArchiveError(f"the credentials of {source} are not a JSON object") from None
     if "private_key" in key:
         return {"service_account_key": json.dumps(key)}

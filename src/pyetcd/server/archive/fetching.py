@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from itertools import groupby
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from pyetcd.server.archive.batches import AppliedEntries
 from pyetcd.server.archive.catalog import RestorePoint
@@ -24,14 +24,12 @@ THREADS: Final = 32
 AHEAD_OBJECTS: Final = 4 * THREADS
 AHEAD_BYTES: Final = 64 << 20
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
-Segment: TypeAlias = tuple[SegmentHeader, list[AppliedEntries]]
-Advance: TypeAlias = Callable[[int, int], None]
+type Segment = tuple[SegmentHeader, list[AppliedEntries]]
+type Advance = Callable[[int, int], None]
 """A progress callback. It gets the stored bytes that have been read or skipped, and their total."""
 
 
-def read_ahead(
+def read_ahead[Item, Result](
     read: Callable[[Item], Result], items: Iterable[Item], size_of: Callable[[Item], int]
 ) -> Iterator[tuple[Item, Future[Result]]]:
     """Yield each item in order with its read, while the reads of the next ones are under way."""

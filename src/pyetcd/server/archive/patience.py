@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import wait
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from pyetcd.server.archive.calls import start_thread
 from pyetcd.server.archive.errors import ArchiveError, Protected, Taken, Unavailable, Unusable
@@ -23,8 +23,6 @@ FIRST_PAUSE_SECONDS: Final = 0.25
 PAUSE_SECONDS_MAX: Final = 8.0
 SILENCE_SECONDS: Final = 5.0  # after this, a tool says that a call is still unanswered
 NOTICE_SECONDS: Final = 10.0  # between a tool's notices
-
-Result = TypeVar("Result")
 
 
 class Patience:
@@ -110,7 +108,7 @@ class PatientStore:
     def delete(self, name: str) -> None:
         self._outlast(f"remove {name}", lambda: self._store.delete(name))
 
-    def _outlast(self, what: str, call: Callable[[], Result]) -> Result:
+    def _outlast[Result](self, what: str, call: Callable[[], Result]) -> Result:
         try:
             return self._repeat(what, call)
         except ArchiveError as error:
@@ -118,7 +116,7 @@ class PatientStore:
                 self._failure = str(error)
             raise
 
-    def _repeat(self, what: str, call: Callable[[], Result]) -> Result:
+    def _repeat[Result](self, what: str, call: Callable[[], Result]) -> Result:
         patience = Patience(time.monotonic)
         while True:
             attempt = start_thread(call)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import count
 from tempfile import TemporaryDirectory
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -47,8 +47,6 @@ from pyetcd.store.mvcc.store import Store
 from pyetcd.store.storage.backend import Backend, BackendFailed
 from pyetcd.store.storage.bolt import DatabaseError
 from pyetcd.store.storage.files import OsFiles
-
-Result = TypeVar("Result")
 
 COMMIT_BYTES: Final = 1 << 20  # of entries
 HASH_LAG_SEGMENTS: Final = 3  # a hash that is due begins after one segment, and may miss the next
@@ -268,7 +266,7 @@ def _ignore_progress(done_bytes: int, total_bytes: int) -> None:
     """The `Advance` of a caller that shows no progress."""
 
 
-def rebuild(
+def rebuild[Result](
     catalogs: Sequence[Catalog],
     wish: Wish,
     path: str,
@@ -282,7 +280,7 @@ def rebuild(
             return asyncio.run(_rebuild(target.base(), target, wish, path, look, advance))
 
 
-def replay_from(
+def replay_from[Result](
     base: Base,
     target: RestorePoint,
     path: str,
@@ -306,7 +304,7 @@ def _database_errors(path: str) -> Iterator[None]:
         raise ArchiveError(f"cannot rebuild the database in {path}: {error}") from None
 
 
-async def _rebuild(
+async def _rebuild[Result](
     base: Base,
     target: RestorePoint,
     wish: Wish,

@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import chain
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -30,7 +30,7 @@ from pyetcd.store.auth.caller import ANONYMOUS, LEADERS_OWN
 from pyetcd.store.auth.entries import EntryCallers
 from pyetcd.store.mvcc.ranges import upper_end
 
-Operation: TypeAlias = PutRequest | DeleteRangeRequest | LeaseRevokeRequest
+type Operation = PutRequest | DeleteRangeRequest | LeaseRevokeRequest
 
 HOWS: Final = {  # for programs, and for people
     "put": "put",
@@ -68,7 +68,7 @@ def write_in(entry: bytes, outcome: int = UNKNOWN) -> Write | None:
     """Return the write in an entry, or None if the entry cannot change a key."""
     try:
         request = decode(entry).request
-    except (DecodeError, EtcdError, NoRequest):
+    except DecodeError, EtcdError, NoRequest:
         return None
     if isinstance(request, PlainPut | PlainUpdate | PlainPuts):
         request = request.message()

@@ -113,7 +113,7 @@ async def ask(
     """Send a request to a peer. Return the response's status and text, or the status 0 if there is none."""
     try:
         response = await requests.request(parse_url(url), method, path, (), body, timeout_seconds=seconds)
-    except (Unreachable, UrlError):
+    except Unreachable, UrlError:
         return 0, ""
     return response.status, response.body[:ANSWER_BYTES_MAX].decode("utf-8", "replace")
 

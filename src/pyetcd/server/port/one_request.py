@@ -6,17 +6,14 @@ The response starts once both have happened. A client that sends no request, or 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import Generic, TypeVar
 
 from pyetcd.proto.errors import INTERNAL, EtcdError
 
 NONE = "cardinality violation: received no request message from non-client-streaming RPC"
 SEVERAL = "cardinality violation: received multiple request messages for non-client-streaming RPC"
 
-Request = TypeVar("Request")
 
-
-class OneRequest(ABC, Generic[Request]):
+class OneRequest[Request](ABC):
     """The client's half of such a stream."""
 
     _request: Request | None = None

@@ -168,7 +168,7 @@ class ProcessMetrics:
         """Return a file of /proc, or nothing if it is hidden, as by systemd's `ProcSubset=pid`."""
         try:
             fd = self._files.open(path)
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError, PermissionError:
             return b""
         try:
             return self._files.pread(fd, 1 << 20, 0)  # it does not report its size
@@ -203,7 +203,7 @@ def open_descriptors(files: Files) -> int:
     """Count the descriptors of this process, or return 0 if their list is hidden. Raises OSError."""
     try:
         names = files.listdir("/proc/self/fd" if sys.platform == "linux" else "/dev/fd")
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return 0
     return len(names) - 1  # minus the one used for the listing
 

@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from google.protobuf.message import Message
 
 from pyetcd.proto.errors import EtcdError
 
 Done = Callable[[bytes | None, int, str], None]
-Answer = TypeVar("Answer", bound=Message)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +62,7 @@ class Kv(Protocol):
     def begin(self, path: str, payload: bytes, caller: CallContext, done: Done) -> Handle: ...
 
 
-async def ask(
+async def ask[Answer: Message](
     begin: Callable[[Done], Handle], answer: type[Answer], loop: asyncio.AbstractEventLoop
 ) -> Answer:
     """Await a call's parsed response. Raise EtcdError if it fails. Cancelling the task cancels the call."""

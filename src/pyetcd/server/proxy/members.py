@@ -79,7 +79,7 @@ class RegisteredProxies:
         for address, metadata in self._found.values():
             try:
                 name = json.loads(metadata)["name"]
-            except (ValueError, KeyError, TypeError):
+            except ValueError, KeyError, TypeError:
                 raise EtcdError(UNKNOWN, f"grpc-proxy: metadata of {address} cannot be read") from None
             members.append((str(name), address))
         return members

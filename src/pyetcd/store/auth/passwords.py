@@ -12,7 +12,7 @@ from base64 import b64encode
 from collections.abc import Callable
 from concurrent.futures import Executor
 from hashlib import blake2b
-from typing import Final, TypeVar, TypeVarTuple, Unpack
+from typing import Final
 
 import bcrypt
 
@@ -33,8 +33,6 @@ _BCRYPTS: Final = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345
 _TO_BCRYPTS: Final = bytes.maketrans(_STANDARD, _BCRYPTS)
 TOO_LONG: Final = "bcrypt: password length exceeds 72 bytes"
 
-Result = TypeVar("Result")
-Arguments = TypeVarTuple("Arguments")
 
 _log = logs.get("auth")
 
@@ -115,7 +113,9 @@ class Passwords:
         right = await self._run(matches, password.encode(), decoy if stored is None else stored)
         return right and stored is not None
 
-    async def _run(self, work: Callable[[Unpack[Arguments]], Result], *arguments: *Arguments) -> Result:
+    async def _run[*Arguments, Result](
+        self, work: Callable[[*Arguments], Result], *arguments: *Arguments
+    ) -> Result:
         if self._waiting >= WAITING_MAX:
             self._on_refused()
             raise errors.TOO_MANY_REQUESTS

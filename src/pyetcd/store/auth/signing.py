@@ -8,7 +8,7 @@ until it is used.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
@@ -40,8 +40,8 @@ _MISMATCHES: Final = {
     "HS": "signature is invalid",
 }
 
-PrivateKey: TypeAlias = RSAPrivateKey | EllipticCurvePrivateKey | Ed25519PrivateKey
-PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
+type PrivateKey = RSAPrivateKey | EllipticCurvePrivateKey | Ed25519PrivateKey
+type PublicKey = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 _KINDS: Final[Mapping[str, tuple[str, type[PrivateKey], type[PublicKey]]]] = {
     "RS": ("RSA", RSAPrivateKey, RSAPublicKey),
     "PS": ("RSA", RSAPrivateKey, RSAPublicKey),

@@ -87,7 +87,7 @@ class ClaimFile:
             return None
         try:
             noted = applicant_of(json.loads(self._files.read(self._data_dir.seen_cluster))) or self._own
-        except (ValueError, TypeError):  # earlier versions wrote a sentence
+        except ValueError, TypeError:  # earlier versions wrote a sentence
             return self._own
         is_own = noted.token == self._own.token
         return noted._replace(name=self._own.name, peer_urls=self._own.peer_urls) if is_own else None

@@ -176,7 +176,7 @@ def _size(files: Files, path: str) -> int | None:
     """Return the size of what is at `path`, or None if there is certainly nothing."""
     try:
         return files.file_size(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise _inaccessible(path, error) from None

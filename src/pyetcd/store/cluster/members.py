@@ -10,12 +10,10 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyetcd.proto import replicas, shadows
 from pyetcd.store.cluster import gojson
-
-T = TypeVar("T")
 
 _LEARNERS_MAX = "maxLearners"  # Go members ignore this field
 
@@ -167,7 +165,7 @@ def _attributes(member: Member) -> list[tuple[str, str]]:
     return pairs
 
 
-def _take(known: dict[str, object], name: str, kind: type[T], default: T) -> T:
+def _take[T](known: dict[str, object], name: str, kind: type[T], default: T) -> T:
     value = known.get(name, default)
     if type(value) is not kind:  # isinstance would accept a bool as an int
         raise BadMember(f"{name} is a {type(value).__name__}")

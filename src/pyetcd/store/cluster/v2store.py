@@ -128,7 +128,7 @@ def read_membership(data: bytes) -> tuple[list[Member], list[int]] | None:
                 found |= json.loads(node["Children"]["attributes"]["Value"])
             members.append(from_fields({**found, "id": int(id, 16)})[0])
         removed = [int(id, 16) for id in own.get("removed_members", {}).get("Children") or ()]
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return None
     return (members, removed) if members else None
 

@@ -9,7 +9,6 @@ back the time that the renewal promises. Each lease has at most one checkpoint a
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseCheckpoint, LeaseCheckpointRequest
@@ -18,8 +17,8 @@ from pyetcd.store.lease.lessor import Lessor
 
 BATCH_MAX = 1000  # checkpoints in one entry, as etcd's maxLeaseCheckpointBatchSize
 
-Done: TypeAlias = Callable[[Exception | None], object]
-Propose: TypeAlias = Callable[[LeaseCheckpointRequest, Done], None]
+type Done = Callable[[Exception | None], object]
+type Propose = Callable[[LeaseCheckpointRequest, Done], None]
 """Proposes a request and later calls `done` once, with the error if the request was not applied.
 
 If the proposal is refused immediately, it raises EtcdError and does not call `done`.

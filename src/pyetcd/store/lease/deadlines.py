@@ -92,7 +92,7 @@ class Deadlines:
             del self._due[tick]
         return lease_id
 
-    def clear(self) -> Generator[None, None, None]:
+    def clear(self) -> Generator[None]:
         """Empty the queue and return a job that frees the memory. The job may run later."""
         due, self._due = self._due, {}
         self._ticks = []
@@ -130,7 +130,7 @@ class WakeUp:
         self._run()
 
 
-def _freed(due: dict[int, dict[int, None]]) -> Generator[None, None, None]:
+def _freed(due: dict[int, dict[int, None]]) -> Generator[None]:
     freed = 0
     while due:
         freed += len(due.popitem()[1])

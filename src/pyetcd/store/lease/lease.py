@@ -8,7 +8,7 @@ expiry, which is never stored. Points in time are loop times in seconds.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from google.protobuf.message import DecodeError
 
@@ -22,7 +22,7 @@ MAX_TTL_SECONDS: Final = 9_000_000_000  # etcd's MaxLeaseTTL: a larger TTL overf
 NOT_QUEUED: Final = -1
 MANY_KEYS = 4096  # up to this many keys are sorted and deleted in one step of about 5 ms
 
-Keys: TypeAlias = dict[bytes, None] | KeyList
+type Keys = dict[bytes, None] | KeyList
 """The keys of one lease.
 
 Beyond `MANY_KEYS` they are kept sorted, because a revocation needs them in order. That adds 1 us to a put.

@@ -33,7 +33,7 @@ import math
 from collections.abc import Callable, Collection, Generator, Iterator
 from enum import Enum
 from itertools import islice
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import NamedTuple, Protocol
 
 from pyetcd.base.containers.key_list import KeyList
 from pyetcd.base.containers.shards import Shards
@@ -47,8 +47,8 @@ CHECKPOINT_INTERVAL_SECONDS = 300
 SLICE_LEASES = 1000  # about 1 ms
 SCAN_MAX = 2000  # queue entries looked at in one turn
 
-Job: TypeAlias = Generator[None, None, None]
-DeleteKeys: TypeAlias = Callable[[Collection[bytes]], object]
+type Job = Generator[None]
+type DeleteKeys = Callable[[Collection[bytes]], object]
 """Deletes keys under one revision (`Store.delete_keys`). For a KeyList, it returns a job that does so."""
 
 

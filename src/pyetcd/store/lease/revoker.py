@@ -22,7 +22,6 @@ Rules that hold here:
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from pyetcd.base import logs
 from pyetcd.proto import errors
@@ -35,7 +34,7 @@ BATCH_MAX = 1024
 RATE = 24_000  # 50,000 leases of a key each in some 4 s
 COMMIT_WINDOW = 12_000
 
-Propose: TypeAlias = Callable[[Lease], None]
+type Propose = Callable[[Lease], None]
 """Proposes the revocation of a lease, and calls `Revoker.done` once when it is applied or lost.
 
 If the proposal is refused immediately, it raises EtcdError and does not call `done`.

@@ -12,13 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias, TypeVar
 
 from pyetcd.base.runtime.compiler_hints import mypyc_attr
 
-Result = TypeVar("Result")
-
-Job: TypeAlias = Generator[None, None, Result]
+type Job[Result] = Generator[None, None, Result]
 
 
 @mypyc_attr(acyclic=True, free_list_len=1)
@@ -39,11 +36,11 @@ class Unfinished:
     steps: Generator[None, None, Answer | Job[Answer]]
 
 
-Work: TypeAlias = Answer | Job[Answer]
-Applied: TypeAlias = Answer | Job[Answer] | Unfinished
+type Work = Answer | Job[Answer]
+type Applied = Answer | Job[Answer] | Unfinished
 
 
-def finish(job: Generator[None, None, Result]) -> Result:
+def finish[Result](job: Generator[None, None, Result]) -> Result:
     """Run a job to its end without a loop: for tests, tools and recovery."""
     while True:
         try:
@@ -53,7 +50,7 @@ def finish(job: Generator[None, None, Result]) -> Result:
             return result
 
 
-def started(job: Generator[None, None, Result]) -> Generator[None, None, Result]:
+def started[Result](job: Generator[None, None, Result]) -> Generator[None, None, Result]:
     """Run a job to its first yield, so that it takes its pin now.
 
     The job holds the pin until it ends or is closed.
@@ -65,7 +62,7 @@ def started(job: Generator[None, None, Result]) -> Generator[None, None, Result]
     return job
 
 
-def ended(result: Result) -> Generator[None, None, Result]:
+def ended[Result](result: Result) -> Generator[None, None, Result]:
     """A job that has its result already."""
     return result
     yield

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from pyetcd.base.runtime.compiler_hints import mypyc_attr
 
@@ -36,10 +36,10 @@ class Span(NamedTuple):
     last: bytes
 
 
-OnChange: TypeAlias = Callable[[int, Sequence[Change]], None]
+type OnChange = Callable[[int, Sequence[Change]], None]
 """Called with a main revision and its ordered changes when it becomes visible, in revision order."""
 
-OnBulk: TypeAlias = Callable[[int, Sequence[Span]], None]
+type OnBulk = Callable[[int, Sequence[Span]], None]
 """Replaces OnChange for a revision with too many changes to hold in memory.
 
 It receives the main revision and the affected spans. `Store.events` returns the changes once they are

@@ -32,7 +32,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from types import TracebackType
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyetcd.base import logs
 from pyetcd.base.gotext import decimal_size
@@ -56,7 +56,6 @@ POLL_SECONDS = 0.01  # between two looks at the watchers
 GRACE_LOOKS = 200  # looks, not seconds: a member that is paused sends nothing either
 READING_LOOKS = 30_000  # beyond those, while clients read
 
-Result = TypeVar("Result")
 
 _log = logs.get("mvcc")
 
@@ -279,7 +278,7 @@ def _tell_failure(task: asyncio.Task[None]) -> None:
         task.get_loop().call_exception_handler(context)
 
 
-async def _slices(job: Job[Result]) -> Result:
+async def _slices[Result](job: Job[Result]) -> Result:
     """Run a job here, letting others run between its slices."""
     while True:
         try:

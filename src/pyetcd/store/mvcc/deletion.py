@@ -61,7 +61,7 @@ class Tombstones:
         keys = self._block.slice(low, high - low)
         return [(self._key(low + at), tombstone_record(key)) for at, key in enumerate(keys)]
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         return self._block.drop()
 
 
@@ -108,7 +108,7 @@ class Deletions:
         if len(self.pending) == 1:
             self._background(self._settle_all())
 
-    def _settle_all(self) -> Generator[None, None, None]:
+    def _settle_all(self) -> Generator[None]:
         while self.pending:
             self.settle_slice()
             yield
@@ -148,13 +148,13 @@ class Deletions:
             if lease:
                 leases.detach(lease, key)
 
-    def settle_upto(self, main: int) -> Generator[None, None, None]:
+    def settle_upto(self, main: int) -> Generator[None]:
         """Settle all deletions of revisions up to `main`."""
         while self.pending and self.pending[0].main <= main:
             self.settle_slice()
             yield
 
-    def settle_after(self, bound: int) -> Generator[None, None, None]:
+    def settle_after(self, bound: int) -> Generator[None]:
         """Settle every deletion after `bound`, so that a reader at `bound` sees the right keys."""
         while self.pending and self.pending[-1].first > bound:
             self.settle_slice()

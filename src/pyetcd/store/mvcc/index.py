@@ -247,7 +247,7 @@ class KeyIndex:
             self.origins.listed.pop(key)
             self.dead.remove(key)
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         """Return a job that empties the index in slices. The index must have no readers left."""
         return _dropped(self.keys, self.dead, self.live, self.history, self.origins, self.large)
 
@@ -259,7 +259,7 @@ def _dropped(
     history: Shards[bytes, Past],
     origins: Origins,
     large: LargeRecords,
-) -> Generator[None, None, None]:
+) -> Generator[None]:
     yield from keys.drop()
     yield from dead.drop()
     yield from live.drop()

@@ -60,5 +60,5 @@ class LargeRecords:
             first = end
         return slices
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         return self._sizes.drop()

@@ -6,9 +6,9 @@ takes a third of the memory of a list of ints, and the cycle collector need not 
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
-Past: TypeAlias = int | bytearray
+type Past = int | bytearray
 
 WIDTH: Final = 12  # a main revision takes up to 63 bits, a sub revision 27
 

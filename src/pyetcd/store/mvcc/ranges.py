@@ -17,7 +17,7 @@ caller can send the response in pieces, a large range leaves its records out (se
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import RangeRequest
@@ -38,8 +38,8 @@ TOP_ROWS = 1024  # up to this limit only the best rows so far are held while sor
 OPERATION_BYTES: Final = 1 << 10  # of a transaction's read, from its execution until it is answered
 MAX_INT64: Final = (1 << 63) - 1
 
-Parts: TypeAlias = list[bytes]
-Row: TypeAlias = tuple[bytes | int, int]
+type Parts = list[bytes]
+type Row = tuple[bytes | int, int]
 """Sort key and revision number."""
 
 NONE, ASCEND, DESCEND = 0, 1, 2

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from pyetcd.store.storage.write_buffer import Rows
 
@@ -85,5 +85,5 @@ class NoLeases:
         return
 
 
-Background: TypeAlias = Callable[[Generator[None, None, None]], None]
+type Background = Callable[[Generator[None]], None]
 """Submits a job to the job runner (`member.flow.jobs`), which runs one slice per turn until the job ends."""

@@ -13,17 +13,16 @@ from collections.abc import Iterator
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 RUN = 4096  # about 2 ms
 ROW_BYTES: Final = 100  # of a row that is being sorted, without a copied value
 
-Row = TypeVar("Row", bound=tuple[object, object])
 
 _sort_key = itemgetter(0)
 
 
-class TopRows(Generic[Row]):
+class TopRows[Row: tuple[object, object]]:
     """The first `limit` rows of all that are added."""
 
     def __init__(self, limit: int, descending: bool) -> None:
@@ -44,7 +43,7 @@ class TopRows(Generic[Row]):
         return taken
 
 
-class SortedRows(Generic[Row]):
+class SortedRows[Row: tuple[object, object]]:
     """All rows that are added, in order."""
 
     def __init__(self, descending: bool) -> None:
@@ -81,6 +80,6 @@ class SortedRows(Generic[Row]):
         return bool(self._runs)
 
 
-def _drain(run: list[Row]) -> Iterator[Row]:
+def _drain[Row: tuple[object, object]](run: list[Row]) -> Iterator[Row]:
     while run:
         yield run.pop()

@@ -17,7 +17,7 @@ A stream may be slow, so it pins nothing. If a compaction overtakes it, it fails
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from pyetcd.base.containers.fair_queue import LIGHT_BYTES
 from pyetcd.proto import errors
@@ -43,7 +43,7 @@ class StreamMessage(NamedTuple):
     size: int  # of body, bytes
 
 
-Stream: TypeAlias = Generator[StreamMessage | None, None, None]
+type Stream = Generator[StreamMessage | None]
 """Yields a message when it is complete, and None between slices."""
 
 

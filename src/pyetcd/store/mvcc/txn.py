@@ -17,7 +17,7 @@ leave them out. That changes nothing that the transaction writes.
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from pyetcd.proto import errors
 from pyetcd.proto.plain_put import PlainPuts, PlainUpdate
@@ -69,8 +69,7 @@ class Path:
         self.operations: list[RangeRequest | PutRequest | DeleteRangeRequest | Path] = []
 
 
-Body: TypeAlias = Parts | Job[Parts]
-Result = TypeVar("Result")
+type Body = Parts | Job[Parts]
 
 
 class Transactions:
@@ -452,7 +451,7 @@ def _request_of(operation: RequestOp) -> PutRequest | RangeRequest | DeleteRange
     return request
 
 
-def _at_once(steps: Generator[None, None, Result]) -> Result | None:
+def _at_once[Result](steps: Generator[None, None, Result]) -> Result | None:
     """Run a few slices. Return the result, or None if the job needs more."""
     try:
         for _ in range(AT_ONCE_SLICES):

@@ -6,8 +6,6 @@ stretches are equal get another pass, by the next stretch. The sort is stable.
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from pyetcd.proto.splice import view
 from pyetcd.store.mvcc.answer import Job
 from pyetcd.store.mvcc.packed_revisions import PackedRevisions
@@ -17,7 +15,7 @@ from pyetcd.store.mvcc.sorting import ROW_BYTES, SortedRows
 SORTED_BYTES = 16 << 20
 STRETCH_BYTES_MIN = 32  # less would save little beside the rest of a row
 
-Group: TypeAlias = tuple[PackedRevisions, int, int, int]
+type Group = tuple[PackedRevisions, int, int, int]
 """Numbers, a first and an end place in them, and the bytes that these values share, or -1 if in order."""
 
 

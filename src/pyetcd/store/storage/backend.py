@@ -666,9 +666,7 @@ async def _wait_until(holds: Callable[[], bool], seconds: float) -> bool:
     return True
 
 
-def _work(
-    commit: Commit, buffers: Sequence[WriteBuffer]
-) -> Generator[tuple[bool, Generator[None, None, None]], None, None]:
+def _work(commit: Commit, buffers: Sequence[WriteBuffer]) -> Generator[tuple[bool, Generator[None]]]:
     """Yield a commit's work bucket by bucket, as pairs of (has deletions, steps)."""
     for buffer in buffers:
         for name in sorted(buffer.changes):
@@ -683,14 +681,14 @@ def _work(
     yield False, commit.finish()
 
 
-def _steps(commit: Commit, buffers: Sequence[WriteBuffer]) -> Generator[None, None, None]:
+def _steps(commit: Commit, buffers: Sequence[WriteBuffer]) -> Generator[None]:
     """Build a commit, and yield after each short step."""
     for _, steps in _work(commit, buffers):
         yield from steps
         yield  # a small portion has no steps of its own
 
 
-def _appended(frozen: WriteBuffer) -> Generator[tuple[list[bytes], Mapping[bytes, bytes | None]], None, None]:
+def _appended(frozen: WriteBuffer) -> Generator[tuple[list[bytes], Mapping[bytes, bytes | None]]]:
     """Keys and values that were appended, in order. Rows that were changed since are among the changes."""
     keys = frozen.tail_keys()
     if not frozen.rows:

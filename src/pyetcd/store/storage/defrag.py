@@ -219,7 +219,7 @@ class _Copy:
         copy.install(commit)
         self._removed_bytes += commit.removed_bytes
 
-    def _catch_up(self, commit: Commit, pin: Pin, changed: Changed) -> Generator[None, None, None]:
+    def _catch_up(self, commit: Commit, pin: Pin, changed: Changed) -> Generator[None]:
         """Recopy the keys that changed before the copy position."""
         reached, place = self._place
         for name in sorted(changed.keys):
@@ -238,7 +238,7 @@ class _Copy:
             for batch in batches(pin, KEY_BUCKET, changed.tail_from):
                 yield from commit.apply(KEY_BUCKET, list(batch), batch, APPEND_FILL)
 
-    def _go_on(self, commit: Commit, pin: Pin) -> Generator[None, None, None]:
+    def _go_on(self, commit: Commit, pin: Pin) -> Generator[None]:
         """Copy one commit's worth of data from the copy position on."""
         copied = 0
         for name in pin.buckets():
@@ -258,13 +258,13 @@ class _Copy:
             self._place = (name + b"\0", b"")
         self._place = _END
 
-    def _fetched(self) -> Generator[None, None, None]:
+    def _fetched(self) -> Generator[None]:
         """Wait until the next batch is paged in."""
         name, key = self._place
         while (paging := self._backend.paging) is not None and not paging.has_after(name, key, BATCH_ITEMS):
             yield
 
-    async def _paced(self, copy: Database, commit: Commit, steps: Generator[None, None, None]) -> None:
+    async def _paced(self, copy: Database, commit: Commit, steps: Generator[None]) -> None:
         loop = asyncio.get_running_loop()
         begun = loop.time()
         for _ in steps:

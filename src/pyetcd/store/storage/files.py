@@ -270,7 +270,7 @@ class OsFiles:
             return self.flock(fd)
         try:
             fcntl.fcntl(fd, set_lock, _OFD_WRITE_LOCK)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return False
         except OSError as error:
             # Kernels that emulate Linux, such as gVisor, lack this kind of lock.
@@ -362,7 +362,7 @@ def _status(path: str, *, follow: bool = True) -> os.stat_result | None:
     """Return the status of what is at `path`, or None if there is certainly nothing."""
     try:
         return os.stat(path, follow_symlinks=follow)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

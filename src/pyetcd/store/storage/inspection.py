@@ -356,5 +356,5 @@ def check_order(page_id: int, keys: Sequence[bytes], low: bytes, high: bytes | N
         return
     if keys[0] < low or (high is not None and keys[-1] >= high):
         raise BadPage(page_id, "a key lies outside of the range that the branch above gives")
-    if any(map(bytes.__ge__, keys, keys[1:])):
+    if any(map(bytes.__ge__, keys, keys[1:], strict=False)):
         raise BadPage(page_id, "the keys are not in ascending order")

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from pyetcd.store.storage.bolt import Database
 from pyetcd.store.storage.bolt.tree import value_bytes
 from pyetcd.store.storage.write_buffer import KEY_BUCKET, Row, Rows, WriteBuffer
 
-Layer: TypeAlias = dict[bytes, bytes] | dict[bytes, bytes | None]
+type Layer = dict[bytes, bytes] | dict[bytes, bytes | None]
 
 
 def layers_of(active: WriteBuffer, frozen: WriteBuffer | None, bucket: bytes) -> list[Layer]:

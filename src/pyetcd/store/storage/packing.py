@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyetcd.store.storage.bolt import meta as metas
 from pyetcd.store.storage.bolt import page
@@ -23,7 +23,7 @@ FREELIST_AT: Final = 2  # behind the meta pages, and empty
 WRITE_BYTES: Final = 1 << 20
 NESTED_MAX: Final = 100  # buckets within buckets
 
-Encoded: TypeAlias = Callable[[int, int], bytes]
+type Encoded = Callable[[int, int], bytes]
 """Encodes a page, given its number and its overflow count."""
 
 

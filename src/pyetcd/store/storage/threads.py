@@ -6,14 +6,12 @@ import asyncio
 import time
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import Final, TypeVar
-
-Result = TypeVar("Result")
+from typing import Final
 
 REST_SECONDS: Final = 0.0001
 
 
-async def in_thread(executor: Executor | None, work: Callable[[], Result]) -> Result:
+async def in_thread[Result](executor: Executor | None, work: Callable[[], Result]) -> Result:
     """Run `work` in the executor.
 
     A cancelled task still waits for the thread, so that it cannot close files that are in use.

@@ -29,7 +29,7 @@ class Rows(Protocol):
     def between(self, start: bytes, end: bytes | None, limit: int) -> list[Row]:
         """Return the rows in [start, end), in order, at most `limit` (0 means all)."""
 
-    def drop(self) -> Generator[None, None, None]:
+    def drop(self) -> Generator[None]:
         """Free the source data in slices, after the rows were committed."""
 
 

@@ -91,7 +91,7 @@ WRITES: Final = _by_name(
 )
 
 
-def start_action(context: Context, name: str, body: bytes) -> Generator[bytes, None, None]:
+def start_action(context: Context, name: str, body: bytes) -> Generator[bytes]:
     """Return the lines of an action's response. It runs while they are read. Raise NotServed."""
     if name in WRITES and not context.may_write:
         raise NotServed(HTTPStatus.FORBIDDEN, "This session only reads. Start etcdctl ui with --write.")

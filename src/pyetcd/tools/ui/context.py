@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from threading import Lock
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
@@ -14,10 +14,8 @@ from pyetcd.client.errors import EtcdError
 from pyetcd.explore.observing.facts import Observed
 from pyetcd.explore.reverting import Archived
 
-T = TypeVar("T")
 
-
-class Recent(Generic[T]):
+class Recent[T]:
     """An answer or an error that all tabs share, so that more tabs do not mean more load on the cluster."""
 
     def __init__(self) -> None:

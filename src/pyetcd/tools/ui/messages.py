@@ -17,15 +17,14 @@ import json
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
-from typing import Final, NewType, TypeVar, get_args, get_origin, get_type_hints
+from typing import Final, NewType, get_args, get_origin, get_type_hints
 
 from pyetcd import explore
 from pyetcd.client import errors
 from pyetcd.tools.ui.outages import outage_at
 
-T = TypeVar("T")
 Id = NewType("Id", int)
-Steps = Generator[object, None, None]
+Steps = Generator[object]
 
 PACE_SECONDS: Final = 0.25
 ID_FIELDS: Final = frozenset({"id", "lease", "leader", "cluster_id"})
@@ -72,7 +71,7 @@ def _parsed(name: str, value: object, kind: object) -> object:
     raise ValueError(f"invalid request: {name} cannot be {value!r:.40}")
 
 
-def response_lines(run: Callable[[], object], endpoints: Sequence[str]) -> Generator[bytes, None, None]:
+def response_lines(run: Callable[[], object], endpoints: Sequence[str]) -> Generator[bytes]:
     """Run an action, which returns one result or yields several. It asks the cluster at `endpoints`."""
     try:
         outcome = run()
@@ -90,7 +89,7 @@ def response_lines(run: Callable[[], object], endpoints: Sequence[str]) -> Gener
         yield _line(end=True)
 
 
-def paced(steps: Iterable[T]) -> Iterator[T]:
+def paced[T](steps: Iterable[T]) -> Iterator[T]:
     """Thin out steps of which each replaces the one before. The first and the last always pass."""
     due = 0.0
     held: list[T] = []

@@ -90,6 +90,6 @@ def _as_root(context: Context, client: Client, path: str, field: str) -> dict[st
     text = text_at(client.config.targets[0], path, client.config.tls, FETCH_SECONDS, client.auth.token())
     try:
         return {"report": json.loads(text)[field]}
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         context.is_root = None  # the user may have lost the role
         raise Unknown(text) from None

@@ -16,7 +16,7 @@ from typing import Final
 from pyetcd.net.dialing import Deadline
 from pyetcd.tools.ui.guard import NotServed
 
-Lines = Generator[bytes, None, None]
+Lines = Generator[bytes]
 
 FORGOTTEN_SECONDS: Final = 150.0  # a browser wakes a hidden tab only once a minute
 

@@ -7,7 +7,7 @@ import json
 import random
 from collections.abc import Generator
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from google.protobuf import json_format
@@ -37,10 +37,8 @@ SLICE_PARTS_MAX = 5_000
 LARGE_BYTES = 4 << 20
 MANY = 40_000  # small parts, too many for one slice
 
-Result = TypeVar("Result")
 
-
-def finish(job: Generator[None, None, Result]) -> Result:
+def finish[Result](job: Generator[None, None, Result]) -> Result:
     while True:
         try:
             next(job)

@@ -163,7 +163,7 @@ def test_extensive_metrics_have_times_of_calls(curious: Etcd) -> None:
 def refused(url: str) -> bool:
     try:
         urllib.request.urlopen(url, timeout=10).close()
-    except (urllib.error.URLError, OSError):
+    except urllib.error.URLError, OSError:
         return True
     return False
 

@@ -129,5 +129,5 @@ def _names_object(status: bytes, path: str) -> bool:
     """Whether a 404 is about the object itself. A proxy or a starting server may not know the route."""
     try:
         return path.endswith("/" + json.loads(status)["details"]["name"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return False

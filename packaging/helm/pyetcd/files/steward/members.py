@@ -106,7 +106,7 @@ def _get(url: str, path: str, expected: HTTPStatus = HTTPStatus.OK) -> _Answer |
             answer = connection.getresponse()
             stall_seconds = max(float(answer.getheader(name, "0")) for name in STALL_HEADERS)
             return _Answer(answer.read(), stall_seconds) if answer.status == expected else None
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
 
 

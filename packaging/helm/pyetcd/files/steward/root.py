@@ -14,7 +14,7 @@ PASSWORD = Path("/run/etcd/root/password")
 TLS = Path("/run/etcd/steward-tls")
 
 
-def connect(pods: Iterable[str]) -> "Client":
+def connect(pods: Iterable[str]) -> Client:
     import pyetcd  # most stewards never need its memory
 
     has_certificate = "ETCDCTL_CERT" in os.environ

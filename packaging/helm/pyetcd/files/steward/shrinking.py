@@ -27,7 +27,7 @@ def step() -> None:
                     _remove_one(client)
 
 
-def _remove_one(client: "Client") -> None:
+def _remove_one(client: Client) -> None:
     owner = kubernetes.stateful_set()
     view = members.view(owner.replicas, kubernetes.pods(owner))
     member = rules.next_to_remove(view)

@@ -55,7 +55,7 @@ class Lock:
                 with interrupts.cancelable():
                     line.wait_for_turn(self._client, self._prefix, created - 1)
                     answer = self.read()
-            except (CallError, line.LineBroken, Canceled):
+            except CallError, line.LineBroken, Canceled:
                 self._give_up()
                 raise
             if not answer.children("kvs"):
@@ -67,7 +67,7 @@ class Lock:
         while True:
             try:
                 return line.wait_for_turn(self._client, self._prefix, self._created)
-            except (CallError, line.LineBroken):
+            except CallError, line.LineBroken:
                 time.sleep(RETRY_SECONDS)
 
     def read(self) -> Message:

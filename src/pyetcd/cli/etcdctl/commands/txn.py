@@ -152,7 +152,7 @@ def parse_operation(line: str) -> Message:
     try:
         chosen, rest = command.resolve(root, args)
         call = command.parse(chosen, rest, args)
-    except (command.UnknownCommand, command.BadCommandFlag, command.CommandHelpWanted):
+    except command.UnknownCommand, command.BadCommandFlag, command.CommandHelpWanted:
         if chosen is not root:
             print(usage_text(chosen), file=sys.stderr)
         raise Exit(INVALID_INPUT, f"invalid txn request: {line}") from None

@@ -149,7 +149,7 @@ def _ask(
     text = fetch(f"{scheme}://{target.name}{path}", settings.tls, settings.command_timeout, token, method)
     try:
         return {**json.loads(text)}
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         unserved = path.partition("?")[0]
         raise Unknown(f"it does not serve {unserved}; use an address that serves HTTP") from None
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from typing import TypeVar
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.formats.output import Printer
@@ -17,8 +16,6 @@ from pyetcd.client.errors import EtcdError
 from pyetcd.explore import Refused, Work
 
 BAR_FROM_KEYS = 10_000
-
-T = TypeVar("T")
 
 
 def prefix_argument(call: Invocation) -> bytes:
@@ -59,7 +56,7 @@ def connected(
         raise Exit(ERROR, str(error)) from None
 
 
-def with_bar(work: Work[T]) -> Work[T]:
+def with_bar[T](work: Work[T]) -> Work[T]:
     """Pass the steps on, and draw a progress bar if there is much to do."""
     step = next(work)
     yield step

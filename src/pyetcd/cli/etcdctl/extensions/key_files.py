@@ -189,7 +189,7 @@ def _read(call: Invocation, spool: Spool) -> tuple[Mapping[bytes, bytes], list[s
         raise Exit(INVALID_INPUT, f"{name}: {error}") from None
 
 
-def _chunks(file: BinaryIO) -> Generator[bytes, None, None]:
+def _chunks(file: BinaryIO) -> Generator[bytes]:
     """Yield the rest of a file, with a progress bar if it is known to be large."""
     chunks = iter(lambda: file.read(_CHUNK_BYTES), b"")
     size = os.fstat(file.fileno()).st_size

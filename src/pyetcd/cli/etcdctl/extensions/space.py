@@ -105,4 +105,4 @@ def _columns(header: list[str], rows: list[list[str]]) -> str:
     """Align all columns but the last on the right."""
     lines = [header, *rows]
     widths = [max(len(line[at]) for line in lines) for at in range(len(header) - 1)]
-    return "".join("  ".join(map(str.rjust, line, [*widths, 0])) + "\n" for line in lines)
+    return "".join("  ".join(map(str.rjust, line, [*widths, 0], strict=True)) + "\n" for line in lines)

@@ -151,7 +151,7 @@ def _open(tokens: JsonReader, stack: list[_Open], field: Field, in_list: bool) -
     stack.append(_Open(field.message, field, in_list))
 
 
-def _next_of_list(tokens: JsonReader, stack: list[_Open], field: Field) -> Generator[None, None, None]:
+def _next_of_list(tokens: JsonReader, stack: list[_Open], field: Field) -> Generator[None]:
     """Begin the next message of a list, or end the list."""
     if tokens.next() != tokens_of.CLOSE_LIST:
         if tokens.is_unfinished:
@@ -159,7 +159,7 @@ def _next_of_list(tokens: JsonReader, stack: list[_Open], field: Field) -> Gener
         _open(tokens, stack, field, True)
 
 
-def _scalars(tokens: JsonReader, opened: _Open, field: Field) -> Generator[None, None, None]:
+def _scalars(tokens: JsonReader, opened: _Open, field: Field) -> Generator[None]:
     """Read a list of scalars. Numbers are packed."""
     values = _Run()
     steps = 0
@@ -181,7 +181,7 @@ def _scalars(tokens: JsonReader, opened: _Open, field: Field) -> Generator[None,
         opened.fields[field.number] = values
 
 
-def _pass_over(tokens: JsonReader) -> Generator[None, None, None]:
+def _pass_over(tokens: JsonReader) -> Generator[None]:
     """Skip the value of an unknown field."""
     depth = steps = 0
     while True:

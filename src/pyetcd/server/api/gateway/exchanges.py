@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from pyetcd._native import CANCEL, FAILURES, Meta, Server
 from pyetcd.base.containers.fair_queue import LIGHT_BYTES
@@ -41,8 +41,6 @@ JSON: Final[Headers] = (("Content-Type", "application/json"),)
 FROM_GRPC: Final[Headers] = (("Grpc-Metadata-Content-Type", "application/grpc"),)  # Go's answers have it
 LATE: Final = EtcdError(DEADLINE_EXCEEDED_CODE, "context deadline exceeded")
 CONVERTING_COPIES: Final = 3  # of a response: the message and its JSON, which is larger
-
-Result = TypeVar("Result")
 
 
 class ExchangeParts(NamedTuple):
@@ -150,7 +148,7 @@ class Exchange(ABC):
         message = joined(body)
         self._run(json_of(self._rpc.response, message), done, CONVERTING_COPIES * len(message))
 
-    def _run(
+    def _run[Result](
         self, job: Generator[None, None, Result], done: Callable[[Result], None], kept_bytes: int = 0
     ) -> None:
         """Run the first slice now and the rest as a job. Only one such job may run at a time."""

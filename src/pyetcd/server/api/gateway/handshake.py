@@ -81,7 +81,7 @@ def _has_token(request: HttpRequest, name: str, token: str) -> bool:
 def _is_key(text: str) -> bool:
     try:
         return len(base64.b64decode(text, validate=True)) == _KEY_BYTES
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return False
 
 

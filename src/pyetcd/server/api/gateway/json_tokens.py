@@ -109,7 +109,7 @@ class JsonReader:
         text: str = json.loads(plain)
         return text
 
-    def finish(self) -> Generator[None, None, None]:
+    def finish(self) -> Generator[None]:
         """Decode a long string in slices and find its end. Raises UnfitValue."""
         decoder = getincrementaldecoder("utf-8")()
         pieces: list[str] = []

@@ -262,7 +262,7 @@ class StreamOfMany(ResponseHalf):
         if self._heard or self._has_ended:
             self._listen()
 
-    def _messages(self) -> Generator[None, None, None]:
+    def _messages(self) -> Generator[None]:
         """Process the input received so far."""
         while self._heard and self._call:
             payload = self._heard.popleft()
@@ -279,7 +279,7 @@ class StreamOfMany(ResponseHalf):
             self._tell(HALF_CLOSE)
             self._has_ended = False
 
-    def _dispatch_complete(self) -> Generator[None, None, None]:
+    def _dispatch_complete(self) -> Generator[None]:
         """Dispatch each complete message and keep the rest."""
         text = self._text
         at = count = 0

@@ -88,7 +88,7 @@ class WebSocket(ResponseHalf):
         self._is_listening = False
         self._reading = None
 
-    def _listen(self) -> Generator[None, None, None]:
+    def _listen(self) -> Generator[None]:
         """Process the input in small chunks, since each frame may carry as little as one byte."""
         while self._heard and self._is_open:
             payload = self._heard.popleft()
@@ -128,7 +128,7 @@ class WebSocket(ResponseHalf):
         elif isinstance(event, CloseConnection):
             self._close(event.response())
 
-    def _messages(self) -> Generator[None, None, None]:
+    def _messages(self) -> Generator[None]:
         """Dispatch each complete JSON value in the text."""
         text = bytes(self._text)
         at = 0

@@ -130,7 +130,7 @@ def _is_spared(method: str, payload: bytes) -> bool:
             return request.key == HEALTH_KEY and not request.range_end
         if method == TXN:
             return _operations(deep.txn_request(payload)) - {"get"} == {"request_delete_range"}
-    except (DecodeError, EtcdError):
+    except DecodeError, EtcdError:
         return False
     return method in SPARED
 

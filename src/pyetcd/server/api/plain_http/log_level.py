@@ -28,7 +28,7 @@ def change(method: str, body: bytes, who: logs.Fields | None = None) -> Reply:
         return NOT_ALLOWED
     try:
         asked = json.loads(body)
-    except (ValueError, RecursionError):  # invalid JSON or UTF-8
+    except ValueError, RecursionError:  # invalid JSON or UTF-8
         return _refused("Invalid json body")
     if not isinstance(asked, dict):
         return _refused("Invalid json body")

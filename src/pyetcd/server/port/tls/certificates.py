@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
-from typing import Final, TypeVar
+from typing import Final
 
 from pyetcd._native import FAILURES, ClientTls, Tls
 from pyetcd.base import logs
@@ -28,7 +28,6 @@ from pyetcd.store.storage.files import Files
 PERIOD_SECONDS: Final = 0.25
 _NO_AUTHORITY: Final = "no certificate "  # begins each error about a CA file without a usable one
 
-Settings = TypeVar("Settings", Tls, ClientTls)
 Read = Callable[[str], bytes]
 
 _log = logs.get("embed")
@@ -111,7 +110,9 @@ class Certificates:
             await asyncio.gather(self._task, return_exceptions=True)
             self._task = None
 
-    def _follow(self, side: TlsConfig, build: Callable[[Read], Settings]) -> Settings:
+    def _follow[Settings: (Tls, ClientTls)](
+        self, side: TlsConfig, build: Callable[[Read], Settings]
+    ) -> Settings:
         """Build settings from a side's files, and replace them whenever those change."""
         accepted: dict[str, bytes] = {}
         own: Sequence[str] = side.cert_file, side.key_file, side.client_cert_file, side.client_key_file

@@ -16,9 +16,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from typing import Final, Generic, TypeVar
-
-Item = TypeVar("Item")
+from typing import Final
 
 FROM_KEY: Final = b""  # the end of an open range; an end of None means a single key
 
@@ -33,7 +31,7 @@ def _mix(n: int) -> int:
     return n ^ n >> 31
 
 
-class _Node(Generic[Item]):
+class _Node[Item]:
     __slots__ = ("end", "items", "left", "max_end", "priority", "right", "start")
 
     def __init__(self, start: bytes, end: bytes, priority: int) -> None:
@@ -55,7 +53,7 @@ class _Node(Generic[Item]):
         self.max_end = greatest
 
 
-class _Ranges(Generic[Item]):
+class _Ranges[Item]:
     """The treap: ranges `[start, end)`, `end` not empty."""
 
     def __init__(self) -> None:
@@ -99,7 +97,7 @@ class _Ranges(Generic[Item]):
             stack.append(node.left)
 
 
-def _insert(root: _Node[Item] | None, node: _Node[Item]) -> _Node[Item]:
+def _insert[Item](root: _Node[Item] | None, node: _Node[Item]) -> _Node[Item]:
     if root is None:
         return node
     if node.priority > root.priority:
@@ -114,7 +112,7 @@ def _insert(root: _Node[Item] | None, node: _Node[Item]) -> _Node[Item]:
     return root
 
 
-def _split(
+def _split[Item](
     root: _Node[Item] | None, start: bytes, end: bytes
 ) -> tuple[_Node[Item] | None, _Node[Item] | None]:
     """Split a tree into the nodes before `(start, end)` and the nodes after it."""
@@ -129,7 +127,7 @@ def _split(
     return before, root
 
 
-def _remove(root: _Node[Item] | None, start: bytes, end: bytes) -> _Node[Item] | None:
+def _remove[Item](root: _Node[Item] | None, start: bytes, end: bytes) -> _Node[Item] | None:
     assert root is not None, "the node is in the tree"
     if (root.start, root.end) == (start, end):
         return _merge(root.left, root.right)
@@ -141,7 +139,7 @@ def _remove(root: _Node[Item] | None, start: bytes, end: bytes) -> _Node[Item] |
     return root
 
 
-def _merge(left: _Node[Item] | None, right: _Node[Item] | None) -> _Node[Item] | None:
+def _merge[Item](left: _Node[Item] | None, right: _Node[Item] | None) -> _Node[Item] | None:
     if left is None:
         return right
     if right is None:
@@ -155,7 +153,7 @@ def _merge(left: _Node[Item] | None, right: _Node[Item] | None) -> _Node[Item] |
     return right
 
 
-class WatchIndex(Generic[Item]):
+class WatchIndex[Item]:
     """Maps watched keys and ranges to items. Add an item at most once per key or range."""
 
     def __init__(self) -> None:

@@ -17,9 +17,9 @@ move, and logs "watcher moved" with the reason at debug level.
 
 from __future__ import annotations
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
-WatcherState: TypeAlias = Literal[
+type WatcherState = Literal[
     "new", "future", "live", "queued", "catching-up", "stalled", "in-pieces", "compacted", "gone"
 ]
 

@@ -23,7 +23,7 @@ from pyetcd.store.storage.bolt import page
 from pyetcd.store.storage.bolt.errors import DatabaseCorrupt
 from pyetcd.store.storage.bolt.tree import MAX_DEPTH, Pages
 
-Steps = Generator[None, None, None]
+Steps = Generator[None]
 
 SPLIT_FILL: Final = 0.5  # of nodes that change anywhere
 APPEND_FILL: Final = 0.9  # of nodes that only grow at their end, as etcd sets it for the bucket `key`

@@ -276,7 +276,7 @@ class Walk:
             return
         if keys[0] < low or (high is not None and keys[-1] >= high):
             raise self.corrupt(page_id, "a key lies outside of the range that the branch above gives")
-        if any(map(bytes.__ge__, keys, keys[1:])):
+        if any(map(bytes.__ge__, keys, keys[1:], strict=False)):
             raise self.corrupt(page_id, "the keys are not in ascending order")
 
     def _freelist(self, page_id: int) -> int:

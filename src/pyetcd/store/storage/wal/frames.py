@@ -185,7 +185,7 @@ def decode_record(buffer: bytes, at: int, end: int) -> Record | None:
                 at = stop
             else:
                 return None
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
     if at != end or not METADATA <= kind <= SNAPSHOT or crc >> 32:
         return None

@@ -16,15 +16,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
-from typing import Generic
 
 from pyetcd.store.storage.wal.errors import WalCorrupt
 from pyetcd.store.storage.wal.frames import Marker
-from pyetcd.store.storage.wal.scan import Contents, E
+from pyetcd.store.storage.wal.scan import Contents
 
 
 @dataclass(frozen=True, slots=True)
-class Run(Generic[E]):
+class Run[E]:
     """Entries of one term from `index` on, with no marker among them. They begin at `offset`."""
 
     index: int
@@ -39,14 +38,14 @@ class Run(Generic[E]):
 
 
 @dataclass(frozen=True, slots=True)
-class Merged(Generic[E]):
+class Merged[E]:
     """The entries after a marker. `returned_from` is the first replaced entry that has come back, or 0."""
 
     entries: list[E]
     returned_from: int
 
 
-def records_of(read: Contents[E]) -> list[Run[E] | Marker]:
+def records_of[E](read: Contents[E]) -> list[Run[E] | Marker]:
     """Return the entries and markers of a segment, in the order in which they were written."""
     records: dict[int, Run[E] | Marker] = {offset: marker for marker, offset in read.markers}
     for (position, index, term), (end, _, _) in pairwise([*read.runs, (len(read.entries), 0, 0)]):
@@ -56,7 +55,7 @@ def records_of(read: Contents[E]) -> list[Run[E] | Marker]:
     return [records[offset] for offset in sorted(records)]
 
 
-def newest_marker(records: Sequence[Run[E] | Marker], commit: int) -> Marker | None:
+def newest_marker[E](records: Sequence[Run[E] | Marker], commit: int) -> Marker | None:
     """Return the marker from which the log goes on, or None if these records have none.
 
     A marker counts once the member has gone on from it: the commit index has reached it, or the next entry
@@ -75,7 +74,7 @@ def newest_marker(records: Sequence[Run[E] | Marker], commit: int) -> Marker | N
     return chosen
 
 
-def merge(records: Sequence[Run[E] | Marker], marker: Marker, commit: int) -> Merged[E]:
+def merge[E](records: Sequence[Run[E] | Marker], marker: Marker, commit: int) -> Merged[E]:
     """Return the entries after `marker`, which is among `records`. Raises WalCorrupt at a gap."""
     base = marker.index
     entries: list[E] = []

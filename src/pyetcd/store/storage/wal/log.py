@@ -23,7 +23,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, Future
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from pyetcd.base import logs
 from pyetcd.store.storage.files import Files, is_stale, named
@@ -44,15 +44,13 @@ from pyetcd.store.storage.wal.frames import (
 from pyetcd.store.storage.wal.last_segment import open_as_on_disk
 from pyetcd.store.storage.wal.places import Places
 from pyetcd.store.storage.wal.replay import LogContent, Replay, read_log
-from pyetcd.store.storage.wal.scan import E, EntryFactory
+from pyetcd.store.storage.wal.scan import EntryFactory
 from pyetcd.store.storage.wal.segments import Segment
 
 _ZEROS = bytes(512 << 10)  # written ahead at a time; on ext4 this halves the time of later syncs
 _NEVER = 1 << 63  # a sequence number that is not reached
 
 _log = logs.get("storage")
-
-T = TypeVar("T")
 
 
 class AppenderLike(Protocol):
@@ -169,7 +167,7 @@ class Wal:
         return wal
 
     @classmethod
-    def open(
+    def open[E](
         cls,
         files: Files,
         directory: str,
@@ -213,7 +211,7 @@ class Wal:
         wal._resume(log)
         return wal, log.replay
 
-    def _resume(self, log: LogContent[E]) -> None:
+    def _resume[E](self, log: LogContent[E]) -> None:
         for name in self._files.listdir(self._directory):
             if name in seg.LEFTOVER_NAMES:
                 self._files.unlink(f"{self._directory}/{name}")
@@ -447,7 +445,7 @@ class Wal:
         self._next.result()
         return True
 
-    def _run(self, job: Callable[..., T], *arguments: object) -> Future[T]:
+    def _run[T](self, job: Callable[..., T], *arguments: object) -> Future[T]:
         if self._executor is not None:
             future = self._executor.submit(job, *arguments)
             future.add_done_callback(lambda _: self._notify())

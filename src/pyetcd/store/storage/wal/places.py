@@ -20,7 +20,7 @@ from pyetcd.store.storage.files import Files
 from pyetcd.store.storage.wal.errors import WalCorrupt
 from pyetcd.store.storage.wal.frames import EntryLike
 from pyetcd.store.storage.wal.history import Run, records_of
-from pyetcd.store.storage.wal.scan import Contents, E, EntryFactory, read_part
+from pyetcd.store.storage.wal.scan import Contents, EntryFactory, read_part
 from pyetcd.store.storage.wal.segments import Segment
 
 PIECE_BYTES = 1 << 20  # a piece ends with the write that reaches this size
@@ -89,7 +89,7 @@ class Places:
             indexes = [entry.index for entry in of_term]
             self._add(indexes[0], indexes[-1], term, segment, start, end, crc)
 
-    def note_segment(self, read: Contents[E], after: int) -> None:
+    def note_segment[E](self, read: Contents[E], after: int) -> None:
         """Note the entries beyond the index `after` that a start has read in a segment."""
         offsets = read.offsets
         for run in records_of(read):
@@ -137,7 +137,7 @@ class Places:
         self._pieces = [piece for piece in self._pieces if piece.segment.path > path]
 
 
-def read_piece(files: Files, piece: Piece, last_index: int, make: EntryFactory[E]) -> list[E]:
+def read_piece[E](files: Files, piece: Piece, last_index: int, make: EntryFactory[E]) -> list[E]:
     """Read the entries of a piece up to `last_index`, which must be durable. Any thread may call this.
 
     Raises OSError or WalCorrupt.

@@ -14,7 +14,6 @@ import gc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Generic
 
 from pyetcd.base import logs
 from pyetcd.store.storage.failed_steps import logged
@@ -23,7 +22,7 @@ from pyetcd.store.storage.wal.errors import WalCorrupt, WalError
 from pyetcd.store.storage.wal.frames import HardState, Marker, read_state
 from pyetcd.store.storage.wal.history import Run, merge, newest_marker, records_of
 from pyetcd.store.storage.wal.places import Places
-from pyetcd.store.storage.wal.scan import Contents, E, EntryFactory, check_chain, read_segment
+from pyetcd.store.storage.wal.scan import Contents, EntryFactory, check_chain, read_segment
 from pyetcd.store.storage.wal.segments import Segment, check_order, close, list_segments
 from pyetcd.store.storage.wal.tail import SECTOR_BYTES, end_of_data, judge
 
@@ -33,7 +32,7 @@ _COPY_BYTES = 1 << 20
 
 
 @dataclass(slots=True)
-class Replay(Generic[E]):
+class Replay[E]:
     """The content of a log.
 
     `entries` are consecutive from `marker.index + 1`. `hard_state` is None if none was ever saved.
@@ -56,7 +55,7 @@ class Replay(Generic[E]):
 
 
 @dataclass(slots=True)
-class LogContent(Generic[E]):
+class LogContent[E]:
     """The content of a log, and the position at which appending continues."""
 
     replay: Replay[E]
@@ -84,7 +83,7 @@ def _collector_at_rest() -> Iterator[None]:
 
 
 @_collector_at_rest()
-def read_log(
+def read_log[E](
     files: Files,
     segments: list[Segment],
     descriptor: Callable[[Segment], int],
@@ -146,7 +145,7 @@ def read_log(
     return LogContent(replay, read_segments, last.stop.offset, last.last_crc, last.secret, places)
 
 
-def _check_last(files: Files, last: Contents[E], descriptor: Callable[[Segment], int]) -> bool:
+def _check_last[E](files: Files, last: Contents[E], descriptor: Callable[[Segment], int]) -> bool:
     """Return whether the newest segment's end is torn. Raise WalCorrupt if it is damaged."""
     verdict = judge(files, descriptor(last.segment), last.stop, last.secret)
     if verdict.damage:
@@ -154,12 +153,12 @@ def _check_last(files: Files, last: Contents[E], descriptor: Callable[[Segment],
     return verdict.torn
 
 
-def _check_head(read: Contents[E]) -> None:
+def _check_head[E](read: Contents[E]) -> None:
     if read.metadata is None:
         raise WalCorrupt(read.segment.path, read.stop.offset, "the segment ends before its metadata")
 
 
-def _state(contents: list[Contents[E]]) -> HardState | None:
+def _state[E](contents: list[Contents[E]]) -> HardState | None:
     last = next((read.state for read in reversed(contents) if read.state is not None), None)
     return None if last is None else read_state(last)
 
@@ -188,7 +187,7 @@ def _cut(files: Files, segment: Segment, fd: int, offset: int) -> None:
     _log.info("repaired", {"path": segment.path, "broken-path": broken})
 
 
-def read_only(files: Files, directory: str, *, entry: EntryFactory[E]) -> Replay[E]:
+def read_only[E](files: Files, directory: str, *, entry: EntryFactory[E]) -> Replay[E]:
     """Read a log that another process may be writing. Take no locks, repair nothing, ignore a torn end."""
     segments = list_segments(files, directory)
 

@@ -14,7 +14,7 @@ from array import array
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pyetcd._native import crc32c
 from pyetcd.proto.splice import MORE, SMALL, varint
@@ -52,10 +52,9 @@ _TOP_BYTE: Final = [0] + [
 _VARINT = rb"[\x80-\xff]{0,9}[\0-\x7f]"
 _STATE: Final = re.compile(rb"\x08(?!\0)%b\x10%b\x18%b" % (_VARINT, _VARINT, _VARINT), re.DOTALL)
 
-E = TypeVar("E")
 # Constructs the caller's entry from (term, index, type, data, size). `size` is the length of the encoding, or
 # -1 if the encoding is not canonical.
-EntryFactory = Callable[[int, int, int, bytes, int], E]
+type EntryFactory[E] = Callable[[int, int, int, bytes, int], E]
 
 
 @dataclass(slots=True)
@@ -70,7 +69,7 @@ class Stop:
     is_whole: bool = False
 
 
-class Contents(Generic[E]):
+class Contents[E]:
     """The content of one segment.
 
     Each of `runs` is a position in `entries` with its raft index and term. Up to the next one, the indexes
@@ -93,7 +92,7 @@ class Contents(Generic[E]):
         self.stop = Stop(0)
 
 
-def read_segment(files: Files, segment: Segment, fd: int, make: EntryFactory[E]) -> Contents[E]:
+def read_segment[E](files: Files, segment: Segment, fd: int, make: EntryFactory[E]) -> Contents[E]:
     """Read a segment up to its end or its first fault."""
     contents: Contents[E] = Contents(segment)
     reader = _Reader(contents, make, 0)
@@ -112,7 +111,7 @@ def read_segment(files: Files, segment: Segment, fd: int, make: EntryFactory[E])
     return contents
 
 
-def read_part(
+def read_part[E](
     files: Files, segment: Segment, fd: int, start: int, end: int, crc: int, make: EntryFactory[E]
 ) -> Contents[E]:
     """Read the frames between two offsets, or up to a fault. `crc` is the log's checksum at `start`."""
@@ -122,7 +121,7 @@ def read_part(
     return contents
 
 
-class _Reader(Generic[E]):
+class _Reader[E]:
     """Goes through one segment window by window."""
 
     def __init__(self, contents: Contents[E], make: EntryFactory[E], crc: int) -> None:
@@ -297,7 +296,7 @@ class _Reader(Generic[E]):
         return ""
 
 
-def check_chain(contents: list[Contents[E]]) -> None:
+def check_chain[E](contents: list[Contents[E]]) -> None:
     """Raise WalCorrupt unless each segment continues its predecessor's checksum and has its metadata."""
     for before, after in pairwise(contents):
         path = after.segment.path
