@@ -17,7 +17,7 @@ from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import ResponseHeader
 from tests.clusters.history import Violation
-from tests.simulator.world.client import Answer, CallFailed, Stream, may_have_happened
+from tests.simulator.world.client import CallFailed, Stream, may_have_happened
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import Surroundings
 from tests.simulator.world.wire import Headers
@@ -107,7 +107,7 @@ class Call:
         header.cluster_id = header.member_id = header.raft_term = 0
 
 
-async def exchange(
+async def exchange[Answer: Message](
     around: Surroundings,
     machine: Machine,
     path: str,
