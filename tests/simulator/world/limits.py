@@ -6,6 +6,7 @@ windows fill. `Final` constants cannot be drawn, because compiled code inlines t
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Mapping, Sequence
 from functools import cache
@@ -65,7 +66,7 @@ TINY: Sequence[Limits] = (
     _of("member.flow.memory_shares", RESPONSE_SHARE=0.001)
     | _of("member.flow.response_budget", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
     | _of("member.flow.jobs", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
-    | _of("store.mvcc.watch.catchup", HELD_BYTES=64)
+    | _of("store.mvcc.watch.catchup", HELD_BYTES=64, ROUND_BYTES=8192)  # the most that goes in pieces
     | _of("store.mvcc.watch.large_messages", PIECE_BYTES=512, PIECE_CHANGES=16),
     _of("store.mvcc.left_out", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
@@ -151,7 +152,8 @@ def draw(choice: random.Random) -> Limits:
     for group in TINY:
         if choice.random() < lowered:
             height = choice.choice((0.0, 0.0, choice.random()))
-            drawn |= {name: _between(tiny, real()[name], height) for name, tiny in group.items()}
+            for name, tiny in group.items():  # a limit in two groups must be low enough for both
+                drawn[name] = min(_between(tiny, real()[name], height), drawn.get(name, math.inf))
     return drawn
 
 
