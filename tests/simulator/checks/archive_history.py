@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from pyetcd.member.applying.outcomes import UNKNOWN, is_summary
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
-from pyetcd.server.archive.catalog import Catalog, find
+from pyetcd.server.archive.catalog import Catalog, Window, find
 from pyetcd.server.archive.errors import ArchiveError, Damaged
 from pyetcd.server.archive.replay import ArchiveReplay, Wish
 from pyetcd.store.mvcc.answer import Answer, finish
@@ -62,6 +62,12 @@ def check(run: Run) -> None:
         check_moment(catalogs, unix_ms, least, most, is_due=based_at < before and most < math.inf)
 
 
+def own_windows(run: Run) -> list[Window]:
+    """Return the windows of today's cluster. Those from before a restore have another cluster's ID."""
+    own = {each.member.cluster_id for each in run.cluster.machines if each.member}
+    return [each for each in run.cluster.archive.windows() if each.catalog.timeline.cluster_id in own]
+
+
 def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
     """Raise Violation unless a restore has the keys that a client has `read`. Raises ArchiveError."""
 
@@ -71,8 +77,7 @@ def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
         answer = work if isinstance(work, Answer) else finish(work)
         return list(RangeResponse.FromString(b"".join(answer.body)).kvs)
 
-    store = run.cluster.archive
-    restored = store.look_at(Wish(revision), [store.windows()[-1].catalog], keys)
+    restored = run.cluster.archive.look_at(Wish(revision), [own_windows(run)[-1].catalog], keys)
     if restored != list(read):
         odd = [kv.key for kv in (*restored, *read) if kv not in restored or kv not in read]
         raise Violation(

@@ -134,7 +134,7 @@ class Settling:
     def _check_archive(self, last: int, keys: Sequence[KeyValue]) -> None:
         """Check that the archive catches up, has the keys, and that each window replays to its hashes."""
         store, end = self.cluster.archive, self.world.now + 2 * SETTLE_SECONDS
-        while not any(window.end.revision >= last for window in store.windows()):
+        while not any(window.end.revision >= last for window in archive_history.own_windows(self._run)):
             if self.world.now > end:
                 raise Violation(f"revision {last} is not archived though all is sound")
             self.world.advance(self.world.now + 1.0)
