@@ -24,32 +24,31 @@
 #define FAIL(...) (fprintf(stderr, PROGRAM ": " __VA_ARGS__), exit(1))
 #define IS_INTERPRETER (strcmp(PROGRAM, "python3") == 0)
 
-static void exit_as_go_does(int number) {
-    (void)number;
+static void exit_as_go_does(int) {
     _exit(2);
 }
 
 /* SIGTERM ends the process at once. Other signals wait until Python has set their actions. */
-static void hold_signals(void) {
+static void hold_signals() {
     if (getpid() == 1) /* default actions do not apply to process 1 */
         signal(SIGTERM, exit_as_go_does);
     sigset_t held;
     sigfillset(&held);
     sigdelset(&held, SIGTERM);
-    sigprocmask(SIG_SETMASK, &held, NULL);
+    sigprocmask(SIG_SETMASK, &held, nullptr);
 }
 
 /* Otherwise the next file would get the descriptor, and log lines would be written into it. */
-static void open_closed_streams(void) {
+static void open_closed_streams() {
     for (int stream = 0; stream <= STDERR_FILENO; stream++)
         if (fcntl(stream, F_GETFD) < 0 && open("/dev/null", O_RDWR) < 0)
             FAIL("open /dev/null: %s\n", strerror(errno));
 }
 
-static char *own_folder(void) {
-    char *path = realpath("/proc/self/exe", NULL);
+static char *own_folder() {
+    char *path = realpath("/proc/self/exe", nullptr);
     if (!path) /* a chroot without /proc */
-        path = realpath((const char *)getauxval(AT_EXECFN), NULL);
+        path = realpath((const char *)getauxval(AT_EXECFN), nullptr);
     if (!path)
         FAIL("cannot find its own executable: %s\n", strerror(errno));
     *strrchr(path, '/') = '\0';
@@ -86,7 +85,7 @@ static const char *const PLACES[] = {
 static char *lock_runtime(const char *folder) {
     for (size_t at = 0; at < COUNT(PLACES); at++) {
         char *place = join(folder, PLACES[at]);
-        char *runtime = realpath(place, NULL);
+        char *runtime = realpath(place, nullptr);
         int descriptor = runtime ? open(runtime, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
         if (descriptor >= 0) {
             flock(descriptor, LOCK_SH | LOCK_NB); /* a file system without locks must not prevent a start */
@@ -108,7 +107,7 @@ static char *lock_runtime(const char *folder) {
 static int run(const char *folder, int argc, char **argv) {
     char *runtime = lock_runtime(folder);
     void *library = dlopen(join(runtime, "lib/libpython.so"), RTLD_LAZY | RTLD_GLOBAL);
-    int (*python)(int, char **) = library ? dlsym(library, "Py_BytesMain") : NULL;
+    int (*python)(int, char **) = library ? dlsym(library, "Py_BytesMain") : nullptr;
     if (!python)
         FAIL("cannot load its interpreter: %s\n", dlerror());
     /* bin/python3._pth lists the only folders that Python searches. */
@@ -126,12 +125,12 @@ static int run(const char *folder, int argc, char **argv) {
 static int run(const char *folder, int argc, char **argv) {
     char *script = join(folder, "pyetcd-" PROGRAM);
     char *isolated[] = {join(folder, "python"), "-I", "-Xutf8", script};
-    int is_virtual = access(join(folder, "../pyvenv.cfg"), F_OK) == 0;
+    bool is_virtual = access(join(folder, "../pyvenv.cfg"), F_OK) == 0;
     char **command = is_virtual ? prefixed(isolated, COUNT(isolated), argc, argv) : prefixed(&script, 1, argc, argv);
     if (getpid() == 1) { /* exec drops the handler, but keeps a pending signal */
         sigset_t all;
         sigfillset(&all);
-        sigprocmask(SIG_SETMASK, &all, NULL);
+        sigprocmask(SIG_SETMASK, &all, nullptr);
     }
     execv(command[0], command);
     FAIL("cannot run %s: %s\nLink to the installed executable instead of copying it.\n", command[0], strerror(errno));

@@ -6,7 +6,10 @@ from pathlib import Path
 
 from release.project import run
 
-FLAGS = ("-O2", "-s", "-Wall", "-Wextra", "-fPIE", "-pie", "-fstack-protector-strong", "-Wl,-z,relro,-z,now")
+FLAGS = (
+    *("-std=c23", "-O2", "-s", "-Wall", "-Wextra"),
+    *("-fPIE", "-pie", "-fstack-protector-strong", "-Wl,-z,relro,-z,now"),
+)
 
 
 def build(target: Path, runtime: str | None = None, compiler: str = "cc") -> None:

@@ -29,12 +29,7 @@ from release.project import (
 
 BUNDLED = f"3.{sys.version_info.minor}"
 """The toolchain's Python, which the tarball contains."""
-OTHERS = {
-    "3.11": "python=3.11.15",
-    "3.12": "python=3.12.13",
-    "3.14": "python=3.14.4=*_cp314",
-    "3.15": "python=3.15.1=*_cp315",
-}
+OTHERS = {"3.15": "python=3.15.1=*_cp315"}
 """They only compile and try the wheels."""
 PYTHONS = sorted([BUNDLED, *OTHERS])
 HELM = "kubernetes-helm=4.2.0"

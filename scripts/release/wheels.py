@@ -1,7 +1,7 @@
 """Builds the manylinux wheels from the same crate and compiled modules as the tarball.
 
-* `cp311-abi3` has the sources and the crate. It runs interpreted on every CPython from 3.11 on.
-* `cp312-cp312` and its like add the hot modules compiled for one Python, on which pip prefers them.
+* `cp314-abi3` has the sources and the crate. It runs interpreted on every CPython from 3.14 on.
+* `cp315-cp315` and its like add the hot modules compiled for one Python, on which pip prefers them.
 
 maturin writes the metadata. auditwheel checks the binaries, and only then names the platform.
 """
@@ -41,7 +41,7 @@ FOLDER = BUILD / "wheels"
 
 def tag(version: str | None) -> str:
     """Name the Python and the ABI of the wheel that is compiled for `version`, or of the interpreted one."""
-    return f"cp{version}-cp{version}".replace(".", "") if version else "cp311-abi3"
+    return f"cp{version}-cp{version}".replace(".", "") if version else "cp314-abi3"
 
 
 def path_of(version: str | None) -> Path:
