@@ -1,4 +1,4 @@
-"""What `make run` finds, installs or advises on machines with other tools. The PATH holds only stand-ins."""
+"""What `make run` finds or advises on machines with other tools. The PATH holds only stand-ins."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 SCRIPT = Path(__file__).parents[2] / "scripts/find-tools"
 GOOD_PYTHON = f'exec "{sys.executable}" "$@"'
-OLD_PYTHON = f'exec "{sys.executable}" -c "import ensurepip, sys; sys.version_info = (3, 10)$2"'
+OLD_PYTHON = f'exec "{sys.executable}" -c "import ensurepip, sys; sys.version_info = (3, 13)$2"'
 INACTIVE_STUB = "echo 'pyenv: command not found' >&2; exit 127"
 
 
@@ -28,13 +28,11 @@ def find_tools(home: Path, **variables: str) -> subprocess.CompletedProcess[str]
 
 @pytest.fixture
 def home(tmp_path: Path) -> Path:
-    """The home of a user without root, who has all tools."""
-    add_program(tmp_path / "bin/id", "echo 1000")
+    """The home of a user who has all tools."""
     add_program(tmp_path / "bin/cc", "")
-    add_program(tmp_path / "bin/cargo", "echo cargo 1.85.0")
-    add_program(tmp_path / "bin/rustc", "echo rustc 1.85.0")
+    add_program(tmp_path / "bin/cargo", "echo cargo 1.100.0")
+    add_program(tmp_path / "bin/rustc", "echo rustc 1.100.0")
     add_program(tmp_path / "bin/python3", GOOD_PYTHON)
-    add_program(tmp_path / "bin/apt-get", 'echo "$@" >>apt.log')
     return tmp_path
 
 
@@ -42,14 +40,14 @@ def home(tmp_path: Path) -> Path:
     "good",
     [
         "bin/python3",
-        "bin/python3.13",
+        "bin/python3.15",
         "later/python3",
-        ".pyenv/versions/3.12.1/bin/python3",
-        ".local/share/uv/python/cpython-3.13/bin/python3",
+        ".pyenv/versions/3.14.1/bin/python3",
+        ".local/share/uv/python/cpython-3.14/bin/python3",
     ],
 )
 def test_it_passes_over_inactive_and_old_pythons(home: Path, good: str) -> None:
-    add_program(home / "bin/python3.11", INACTIVE_STUB)
+    add_program(home / "bin/python3.14", INACTIVE_STUB)
     add_program(home / "bin/python3", OLD_PYTHON)
     add_program(home / good, GOOD_PYTHON)
     done = find_tools(home)
@@ -59,16 +57,16 @@ def test_it_passes_over_inactive_and_old_pythons(home: Path, good: str) -> None:
 def test_it_asks_pyenv_where_its_pythons_are(home: Path) -> None:
     add_program(home / "bin/python3", OLD_PYTHON)
     add_program(home / "bin/pyenv", f"echo {home}/opt")
-    add_program(home / "opt/versions/3.12.1/bin/python3", GOOD_PYTHON)
-    assert find_tools(home).stdout == f"{home}/opt/versions/3.12.1/bin/python3\n"
+    add_program(home / "opt/versions/3.14.1/bin/python3", GOOD_PYTHON)
+    assert find_tools(home).stdout == f"{home}/opt/versions/3.14.1/bin/python3\n"
 
 
 def test_an_old_rustc_that_hides_rustups_is_named(home: Path) -> None:
-    add_program(home / "bin/rustc", "echo rustc 1.75.0")
-    add_program(home / ".cargo/bin/rustc", "echo rustc 1.90.0")
+    add_program(home / "bin/rustc", "echo rustc 1.99.0")
+    add_program(home / ".cargo/bin/rustc", "echo rustc 1.101.0")
     done = find_tools(home)
     assert done.returncode == 1
-    assert "rustc 1.75.0" in done.stderr
+    assert "rustc 1.99.0" in done.stderr
     assert f"export PATH={home}/.cargo/bin:$PATH" in done.stderr
 
 
@@ -89,7 +87,7 @@ def test_a_chosen_python_is_used_or_refused_but_never_replaced(home: Path) -> No
 
 
 @pytest.mark.parametrize(
-    ("tool", "advice"), [("python3", "python3-devel"), ("cc", "dnf install gcc"), ("cargo", "rustup.rs")]
+    ("tool", "advice"), [("python3", "install 3.14"), ("cc", "dnf install gcc"), ("cargo", "rustup.rs")]
 )
 def test_a_user_is_told_how_to_get_just_what_is_missing(home: Path, tool: str, advice: str) -> None:
     (home / "bin" / tool).unlink()
@@ -97,24 +95,11 @@ def test_a_user_is_told_how_to_get_just_what_is_missing(home: Path, tool: str, a
     assert done.returncode == 1
     assert advice in done.stderr
     assert done.stderr.count("pyetcd needs") == 1
-    assert not (home / "apt.log").exists()
 
 
-def test_root_is_sent_to_rustup_where_apt_has_no_recent_rust(home: Path) -> None:
-    add_program(home / "bin/id", "echo 0")
-    add_program(home / "bin/cargo", "echo cargo 1.75.0")
-    add_program(home / "bin/apt-cache", "exit 100")
+def test_an_old_cargo_is_named_with_the_way_to_a_recent_one(home: Path) -> None:
+    add_program(home / "bin/cargo", "echo cargo 1.99.0")
     done = find_tools(home)
     assert done.returncode == 1
-    assert "found cargo 1.75.0" in done.stderr
-    assert "rustup" in done.stderr
-    assert "install" not in (home / "apt.log").read_text()
-
-
-def test_root_gets_debians_recent_rust(home: Path) -> None:
-    add_program(home / "bin/id", "echo 0")
-    add_program(home / "bin/cargo", "[ -e installed ] && echo cargo 1.85.0")
-    add_program(home / "bin/apt-cache", "")
-    add_program(home / "bin/apt-get", 'echo progress; case "$*" in install*cargo-web*) : >installed ;; esac')
-    done = find_tools(home)
-    assert (done.returncode, done.stdout) == (0, f"{home}/bin/python3\n")
+    assert "needs Rust 1.100 or later, and found cargo 1.99.0" in done.stderr
+    assert "rustup update" in done.stderr
