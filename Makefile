@@ -96,7 +96,7 @@ test-native: $(STAMP)  ## run the unit tests of the Rust crate
 	export LD_LIBRARY_PATH=$$($(PY) -c 'import sysconfig; print(sysconfig.get_config_var("LIBDIR"))'); \
 	cd native && PYO3_PYTHON=$(CURDIR)/$(PY) cargo test --quiet
 
-test-pythons: current  ## test what depends on the interpreter on Python 3.12 to 3.15, or those in ARGS
+test-pythons: current  ## test what depends on the interpreter on Python 3.15, or those in ARGS
 	scripts/test-pythons $(ARGS)
 
 test-arm64: current  ## test storage and a member on emulated arm64 (see tests/README.md)
@@ -174,7 +174,7 @@ deb:  ## build the tarball and the package for Debian and Ubuntu in dist/
 image: tarball  ## build the container image pyetcd:VERSION (needs Docker, or ENGINE=podman)
 	BUILDAH_FORMAT=docker $(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd:v$(ETCD_VERSION) -t pyetcd .
 
-wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead of all
+wheel:  ## build only the wheels; PYTHONS=3.14 compiles for one Python instead of all
 	@scripts/release/run wheels --pythons $(PYTHONS) $(ARGS)
 
 ## Measure

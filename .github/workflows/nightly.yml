@@ -41,7 +41,16 @@ jobs:
         with:
           go-version-file: bench/go/go.mod
           cache: false # root's files could not be saved
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/toolchains
+      - if: matrix.part == 'clients'
+        uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - if: matrix.part == 'clients'
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Run the part as root, which containers need
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/ci "$PART"
       - if: failure()

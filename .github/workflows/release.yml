@@ -34,7 +34,7 @@ jobs:
           persist-credentials: false
       - name: Check that the tag is the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/toolchains
       - run: scripts/ci release
       - uses: actions/upload-artifact@v6
         with:

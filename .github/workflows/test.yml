@@ -18,6 +18,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/toolchains
       - run: scripts/ci quick native
       - if: failure()
         uses: actions/upload-artifact@v6
@@ -40,7 +41,7 @@ jobs:
         with:
           go-version-file: bench/go/go.mod
           cache-dependency-path: "**/go.sum"
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/toolchains
       - run: scripts/ci full
       - if: failure()
         uses: actions/upload-artifact@v6
