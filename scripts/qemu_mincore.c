@@ -10,7 +10,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define MACHINE_PAGE_BYTES 4096
+static constexpr size_t MACHINE_PAGE_BYTES = 4096;
 
 int mincore(void *start, size_t length, unsigned char *resident) {
     size_t page_bytes = getpagesize();
@@ -19,11 +19,10 @@ int mincore(void *start, size_t length, unsigned char *resident) {
         return -1;
     }
     for (size_t at = 0; at < length; at += page_bytes) {
-        unsigned char parts[page_bytes / MACHINE_PAGE_BYTES + 1]; /* qemu wants a final zero */
-        memset(parts, 0, sizeof parts);
+        unsigned char parts[page_bytes / MACHINE_PAGE_BYTES + 1] = {}; /* qemu wants a final zero */
         if (syscall(SYS_mincore, (char *)start + at, length - at < page_bytes ? length - at : page_bytes, parts) < 0)
             return -1;
-        *resident++ = memchr(parts, 1, sizeof parts) != NULL; /* a kernel loads the whole page for any part of it */
+        *resident++ = memchr(parts, 1, sizeof parts) != nullptr; /* a kernel loads the whole page for any part of it */
     }
     return 0;
 }
