@@ -29,7 +29,7 @@ SECONDS = 90
 def unpack(folder: Path, name: str, before: Path | None = None) -> Path:
     """Lay out a tarball with the runtime `name`. Modules in `before` hide the real ones."""
     if ".so" not in LIBPYTHON.suffixes or not LIBPYTHON.exists():
-        missing("libpython", "this Python has no shared library: install Debian's package python3-dev")
+        missing("libpython", "this Python has no shared library: use one that was built with --enable-shared")
     runtime = folder / "lib" / "pyetcd" / name
     (runtime / "bin").mkdir(parents=True)
     (runtime / "lib").mkdir()
