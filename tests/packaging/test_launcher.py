@@ -22,13 +22,14 @@ from release import launcher, project, tarball
 from tests.support.missing import missing
 from tests.support.ports import free_port
 
-LIBPYTHON = Path(*sysconfig.get_config_vars("LIBDIR", "INSTSONAME"))
+# conda-forge's Python has this library too, although INSTSONAME names a static one.
+LIBPYTHON = Path(sysconfig.get_config_var("LIBDIR"), f"libpython{sysconfig.get_python_version()}.so.1.0")
 SECONDS = 90
 
 
 def unpack(folder: Path, name: str, before: Path | None = None) -> Path:
     """Lay out a tarball with the runtime `name`. Modules in `before` hide the real ones."""
-    if ".so" not in LIBPYTHON.suffixes or not LIBPYTHON.exists():
+    if not LIBPYTHON.exists():
         missing("libpython", "this Python has no shared library: use one that was built with --enable-shared")
     runtime = folder / "lib" / "pyetcd" / name
     (runtime / "bin").mkdir(parents=True)
