@@ -92,9 +92,7 @@ coverage: interpreted  ## list the lines and branches that the tests, or those i
 	$(PY) -m coverage combine --quiet && $(PY) -m coverage report && $(PY) -m coverage html && exit $$tests
 
 test-native: $(STAMP)  ## run the unit tests of the Rust crate
-	@# They embed Python, whose library need not lie where the system looks.
-	export LD_LIBRARY_PATH=$$($(PY) -c 'import sysconfig; print(sysconfig.get_config_var("LIBDIR"))'); \
-	cd native && PYO3_PYTHON=$(CURDIR)/$(PY) cargo test --quiet
+	cd native && ../scripts/with-libpython cargo test --quiet
 
 test-pythons: current  ## test what depends on the interpreter on Python 3.15, or those in ARGS
 	scripts/test-pythons $(ARGS)
