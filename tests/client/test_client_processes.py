@@ -20,7 +20,7 @@ pytestmark = only_pyetcd
 
 
 def python(*arguments):
-    command = [sys.executable, "-Wignore::DeprecationWarning", *arguments]  # 3.12 warns of threads at a fork
+    command = [sys.executable, "-Wignore::DeprecationWarning", *arguments]  # of threads at a fork
     ran = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE * 2)
     assert (ran.returncode, ran.stderr) == (0, ""), ran.stderr
     return ran.stdout

@@ -28,7 +28,7 @@ def test_a_target_passes_its_seeds_and_what_once_failed(name: str) -> None:
 
 def test_the_fuzzer_starts_and_sees_the_branches_of_the_product() -> None:
     if find_spec("atheris") is None:
-        missing("atheris", "atheris is missing: PyPI has it for Linux on x86-64, up to Python 3.13")
+        missing("atheris", "atheris is missing: PyPI has it for Linux on x86-64, up to Python 3.14")
     subprocess.run([sys.executable, "-m", "tests.fuzz", "0", "peers"], check=True, timeout=390)
     assert (
         "Instrumenting pyetcd.member.peer.msgappv2" in (FOUND.parents[2] / "build/fuzz/peers.log").read_text()
