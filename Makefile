@@ -21,7 +21,7 @@ QUICK = $(patsubst src/pyetcd/%/,tests/%,$(wildcard src/pyetcd/*/)) tests/interf
 BEYOND_QUICK = $(filter-out $(QUICK) $(QUICK:=/%) tests/test_%,$(patsubst $(CURDIR)/%,%,$(abspath $(PART))))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare etcd-faults crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 test-vm fuzz simulate simulate-coverage simulate-proof compare etcd-faults crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
 
 help:
 	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-25s%s\n", $$1, $$2}' Makefile
@@ -99,6 +99,10 @@ test-pythons: current  ## test what depends on the interpreter on Python 3.15, o
 
 test-arm64: current  ## test storage and a member on emulated arm64 (see tests/README.md)
 	scripts/test-arm64 $(ARGS)
+
+test-vm: setup  ## test limits and lanes under an emulated kernel with cgroup v2 and eight CPUs (needs Go)
+	$(PY) -m tests.go_programs crowd
+	scripts/test-vm $(ARGS)
 
 test-packages: deb current  ## test the tarball, systemd's units and the image (needs root)
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)

@@ -68,31 +68,36 @@ def run(
     plan: Plan, kind: str, directory: Path, guard_seconds: int = GUARD_SECONDS, before: Sequence[str] = ()
 ) -> Run:
     """Leave the members' logs and the crowd's output in `directory`."""
-    program, output = go_program("crowd"), directory / "calls.json"
+    go_program("crowd")  # built before anything runs
     directory.mkdir(parents=True)
     cluster = Cluster(directory, [kind] * plan.members, election_timeout=ELECTION_MILLISECONDS)
     for member in cluster.members:
         member.variables, member.before = plan.variables(), list(before)
-    with cluster, output.open("w") as file:
-        leader = cluster.leader()
-        members = [leader, *cluster.others(leader)]
-        command = [
-            program,
-            f"-seed={plan.seed}",
-            "-endpoints=" + ",".join(f"127.0.0.1:{member.port}" for member in members),
-            f"-leader-pid={leader.process.pid}",
-            f"-load-bytes={plan.load_mib << 20}",
-            f"-guard={guard_seconds}s",
-        ]
-        began, peaks = time.monotonic(), dict.fromkeys(members, 0)
-        with subprocess.Popen(command, stdout=file) as crowd:
-            while crowd.poll() is None:
-                peaks = {member: max(peak, _anonymous_mib(member)) for member, peak in peaks.items()}
-                time.sleep(SAMPLE_SECONDS)
-        seconds = time.monotonic() - began
-        assert crowd.returncode == 0, f"the crowd ended with {crowd.returncode}"
-        for member in members:
-            assert member.running, f"{member!r} has ended\n{member.log_end()}"
+    with cluster:
+        return press(cluster, plan.seed, plan.load_mib, guard_seconds)
+
+
+def press(cluster: Cluster, seed: int, load_mib: int, guard_seconds: int) -> Run:
+    """Run the crowd against a cluster that has started, and is empty."""
+    leader, output = cluster.leader(), cluster.directory / "calls.json"
+    members = [leader, *cluster.others(leader)]
+    command = [
+        go_program("crowd"),
+        f"-seed={seed}",
+        "-endpoints=" + ",".join(f"127.0.0.1:{member.port}" for member in members),
+        f"-leader-pid={leader.process.pid}",
+        f"-load-bytes={load_mib << 20}",
+        f"-guard={guard_seconds}s",
+    ]
+    began, peaks = time.monotonic(), dict.fromkeys(members, 0)
+    with output.open("w") as file, subprocess.Popen(command, stdout=file) as crowd:
+        while crowd.poll() is None:
+            peaks = {member: max(peak, _anonymous_mib(member)) for member, peak in peaks.items()}
+            time.sleep(SAMPLE_SECONDS)
+    seconds = time.monotonic() - began
+    assert crowd.returncode == 0, f"the crowd ended with {crowd.returncode}"
+    for member in members:
+        assert member.running, f"{member!r} has ended\n{member.log_end()}"
     return Run.parse(output.read_bytes(), peaks_mib=list(peaks.values()), seconds=seconds)
 
 
