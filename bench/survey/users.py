@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Iterable
 
 import grpc
@@ -26,7 +25,7 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGrantRoleRequest,
     AuthUserListRequest,
 )
-from tests.support.certificates import Authority
+from tests.support.certificates import Authority, trusting
 from tests.support.ports import free_port
 
 ROOT, APP = "root", "app"  # each is a user and a role
@@ -44,7 +43,7 @@ def _serve_users(side: Side, *flags: str, permissions: int = 1, by_certificate: 
     side.start(cluster, urls, f"--cert-file={certificate}", f"--key-file={key}", *flags)
     own = [path.read_bytes() for path in reversed(authority.issue(APP))] if by_certificate else []
     side.connect(endpoint, grpc.ssl_channel_credentials(authority.ca.read_bytes(), *own))
-    side.tls = ssl.create_default_context(cafile=authority.ca)
+    side.tls = trusting(cafile=authority.ca)
     fill(side, b"/k/", 1000)
     for name in (ROOT, APP):
         side.rpc.ask(AuthUserAddRequest(name=name, password=PASSWORD))

@@ -7,7 +7,6 @@ secret. Each must end without the secret, and each new request must be refused.
 from __future__ import annotations
 
 import base64
-import ssl
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from itertools import islice
@@ -24,7 +23,7 @@ from pyetcd.server.api.routes import PATHS, TABLE, Kind, Need, Port, Rpc
 from tests.interop.doors import CLOSED, GrpcDoor, JsonDoor, SocketDoor, name_of
 from tests.interop.tls_servers import TlsServer, knock
 from tests.server.proxy.running import proxy
-from tests.support.certificates import Authority
+from tests.support.certificates import Authority, trusting
 from tests.support.ports import free_port
 from tests.support.waiting import HANG_SECONDS, until
 
@@ -85,7 +84,7 @@ class Scene:
         stack.enter_context(closing(self.server))
         self.url = plain
         self.root = stack.enter_context(pyetcd.connect(plain, user="root:root", timeout=HANG_SECONDS))
-        self.tls = ssl.create_default_context(cafile=self.kept.ca)
+        self.tls = trusting(cafile=self.kept.ca)
         self.tls.load_cert_chain(own_cert, own_key)
         credentials = grpc.ssl_channel_credentials(
             *(each.read_bytes() for each in (self.kept.ca, own_key, own_cert))

@@ -11,7 +11,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.interop.servers import ETCD, Server
-from tests.support.certificates import Authority
+from tests.support.certificates import Authority, trusting
 
 LINE_SECONDS = 10.0
 KNOCK_SECONDS = 5.0
@@ -61,7 +61,7 @@ def context(
     authority: Authority | None, name: str | None = None, *, alpn: Sequence[str] = ("http/1.1",)
 ) -> ssl.SSLContext:
     """Return a client's TLS context. Without `authority`, it accepts any server."""
-    made = ssl.create_default_context(cafile=str(authority.ca) if authority is not None else None)
+    made = trusting(cafile=str(authority.ca) if authority is not None else None)
     made.check_hostname = False
     if authority is None:
         made.verify_mode = ssl.CERT_NONE

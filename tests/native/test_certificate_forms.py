@@ -32,6 +32,7 @@ from tests.support.certificates import (
     issue_crl,
     named_in,
     names,
+    trusting,
 )
 
 RSA = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -228,7 +229,7 @@ def test_short_keys_are_neither_served_nor_taken_and_the_remedy_is_named(
         Tls(short.pem, short.key_pem)
     port = listen_tcp(server.server, 0, Tls(usual.pem, usual.key_pem, ROOT.pem))
     (tmp_path / "short.pem").write_bytes(short.pem + short.key_pem)
-    careless = ssl.create_default_context(cadata=ROOT.pem.decode())
+    careless = trusting(cadata=ROOT.pem.decode())
     careless.set_ciphers("DEFAULT:@SECLEVEL=0")
     careless.load_cert_chain(tmp_path / "short.pem")
     with (
@@ -397,7 +398,7 @@ def test_names_of_a_certificate_are_found_among_many(server: Harness, client: Ha
 def test_clients_that_have_no_curve_but_p521_are_served(server: Harness, highest: ssl.TLSVersion) -> None:
     shown = issue(Form(key=RSA, hosts=HOSTS), ROOT)  # in TLS 1.2 a certificate's curve counts too
     port = listen_tcp(server.server, 0, Tls(shown.pem, shown.key_pem))
-    only = ssl.create_default_context(cadata=ROOT.pem.decode())
+    only = trusting(cadata=ROOT.pem.decode())
     only.set_ecdh_curve("secp521r1")
     only.maximum_version = highest
     with (

@@ -164,6 +164,13 @@ class Authority:
         _replace(self.crl, issue_crl(serials, self._root).public_bytes(serialization.Encoding.DER))
 
 
+def trusting(cafile: str | Path | None = None, cadata: str | None = None) -> ssl.SSLContext:
+    """Return a client's context that, like Go, accepts certificates without key identifiers."""
+    context = ssl.create_default_context(cafile=cafile, cadata=cadata)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 def _named(name: str) -> x509.Name:
     """`a+b` is a subject with two common names."""
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, each) for each in name.split("+") if each])

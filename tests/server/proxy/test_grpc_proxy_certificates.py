@@ -21,7 +21,7 @@ from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeRes
 from tests.interop.servers import free_port
 from tests.interop.tls_servers import TlsServer
 from tests.server.proxy.running import SECONDS, Proxy, health, proxy
-from tests.support.certificates import Authority
+from tests.support.certificates import Authority, trusting
 from tests.support.waiting import until
 
 LOADED = "certificates were loaded again"
@@ -180,7 +180,7 @@ def test_invalid_certificate_files_leave_the_old_ones_in_use(
 def test_who_dials_the_proxy_meets_the_new_certificate(
     started: Proxy, authority: Authority, load: Load
 ) -> None:
-    trust = ssl.create_default_context(cafile=str(authority.ca))
+    trust = trusting(cafile=str(authority.ca))
     at = authority.directory
     trust.load_cert_chain(at / "client.pem", at / "client.key")
     for _ in range(3):
@@ -196,7 +196,7 @@ def test_who_dials_the_proxy_meets_the_new_certificate(
 
 def test_a_key_that_arrives_after_its_certificate_is_loaded(started: Proxy, authority: Authority) -> None:
     at = authority.directory
-    trust = ssl.create_default_context(cafile=str(authority.ca))
+    trust = trusting(cafile=str(authority.ca))
     trust.load_cert_chain(at / "client.pem", at / "client.key")
     authority.issue("door", ("127.0.0.1", "localhost"), file="next")
     (at / "next.pem").replace(at / "door.pem")
