@@ -20,6 +20,7 @@ from pyetcd.explore.spans import NO_END, Span, clipped
 from pyetcd.explore.work import Progress
 
 PAGE_KEYS_MIN, PAGE_KEYS_MAX = 8, 256
+PAGE_NAMES_MAX = 4096  # without values, a page cannot be surprised by large ones
 PAGE_BYTES = 2 << 20
 WINDOWS_FROM_KEYS = 5000  # counting fewer costs less than one more request
 WINDOW_FACTOR = 4
@@ -83,7 +84,7 @@ class Cursor:
             )
             page = answer.items
             self._move_to(page[-1].key + b"\0" if answer.more else end)
-            self._adapt(page, answer.more)
+            self._adapt(page, answer.more, PAGE_NAMES_MAX if keys_only else PAGE_KEYS_MAX)
             self.done += len(page)
             yield page
 
@@ -101,10 +102,10 @@ class Cursor:
         end = number.to_bytes(NUMBER_BYTES).rstrip(b"\0")
         return Span(span.key, end) if span.holds(end) else span
 
-    def _adapt(self, page: list[KeyValue], is_full: bool) -> None:
+    def _adapt(self, page: list[KeyValue], is_full: bool, most: int) -> None:
         if page:
             largest = max(len(kv.key) + len(kv.value) for kv in page)
-            self._limit = max(PAGE_KEYS_MIN, min(self._limit * 2, PAGE_KEYS_MAX, PAGE_BYTES // largest))
+            self._limit = max(PAGE_KEYS_MIN, min(self._limit * 2, most, PAGE_BYTES // largest))
         if not is_full:
             self._width *= self._growth
             self._growth *= WINDOW_FACTOR

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
-from itertools import chain, islice, pairwise
+from itertools import batched, chain, islice, pairwise
 
 from pyetcd import explore
 from pyetcd.base.gotext import decimal_size
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
-from pyetcd.cli.etcdctl.formats.output import emit
+from pyetcd.cli.etcdctl.formats.output import Printer, emit
 from pyetcd.cli.etcdctl.formats.simple import hex_bytes
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.explore import Entry
+from pyetcd.explore.cursor import Cursor
 
 PAGE_ENTRIES = 10_000
+LINES_AT_ONCE = 1000
 DEPTH_MAX = 200  # deeper folders stay closed
 
 Row = tuple[str, bytes, Entry | None]  # branch lines, name, and the entry or None where the limit cuts
@@ -31,16 +33,30 @@ def keys(call: Invocation) -> None:
     depth, limit = exploring.at_least(0, call, "depth"), exploring.at_least(0, call, "limit")
     with exploring.connected(call) as (client, printer):
         text = (lambda key: hex_bytes(key).decode()) if printer.hex else explore.key_text
-        walk = _Walk(client, separator, limit)
-        for branches, name, entry in walk.rows(prefix, min(depth or DEPTH_MAX, DEPTH_MAX), None):
-            if isinstance(printer, JsonPrinter):
-                if entry:
-                    printer.show(asdict(entry))
-            elif is_tree:
-                emit(f"{branches}{text(name) or '.'}  ({_about(entry)})\n" if entry else f"{branches}…\n")
-            elif entry:
-                emit(f"{text(name)}\n")
-    exploring.fail_if_restricted(walk.restricted)
+        if is_tree or isinstance(printer, JsonPrinter):
+            walk = _Walk(client, separator, limit)
+            _print_rows(walk.rows(prefix, min(depth or DEPTH_MAX, DEPTH_MAX), None), printer, text)
+            is_restricted = walk.restricted
+        else:
+            cursor = Cursor(client, prefix)
+            _print_names(cursor, limit, text)
+            is_restricted = cursor.restricted
+    exploring.fail_if_restricted(is_restricted)
+
+
+def _print_names(cursor: Cursor, limit: int, text: Callable[[bytes], str]) -> None:
+    """Print a line for each key, without reading the values."""
+    kvs = islice(chain.from_iterable(cursor.pages(keys_only=True)), limit or None)
+    for batch in batched(kvs, LINES_AT_ONCE, strict=False):
+        emit("".join([f"{text(kv.key)}\n" for kv in batch]))
+
+
+def _print_rows(rows: Iterator[Row], printer: Printer, text: Callable[[bytes], str]) -> None:
+    for branches, name, entry in rows:
+        if not isinstance(printer, JsonPrinter):
+            emit(f"{branches}{text(name) or '.'}  ({_about(entry)})\n" if entry else f"{branches}…\n")
+        elif entry:
+            printer.show(asdict(entry))
 
 
 def _about(entry: Entry) -> str:
