@@ -11,6 +11,8 @@ from collections.abc import Generator, Iterator
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
+from pyetcd.base.containers.untracked import untracked_dict
+
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
@@ -29,13 +31,13 @@ class Shards[Key, Value]:
     """An unordered subset of the `dict` interface.
 
     A key is stored in `parts[part_of(key)]`. A caller that needs several lookups can select the part
-    once.
+    once. The collector does not see the parts, so no value may refer back to this object.
     """
 
     __slots__ = ("parts",)
 
     def __init__(self) -> None:
-        self.parts: list[dict[Key, Value]] = [{} for _ in range(SHARDS)]
+        self.parts: list[dict[Key, Value]] = [untracked_dict({}) for _ in range(SHARDS)]
 
     def get(self, key: Key) -> Value | None:
         return self.parts[part_of(key)].get(key)

@@ -1,8 +1,7 @@
-"""Hides lists from the cycle collector.
+"""Hides lists and dictionaries from the cycle collector.
 
-A full collection visits every item of every list in one step, which takes about 60 ms for each million
-keys. A list of bytes cannot be part of a cycle, so untracking it leaks nothing. Python does the same for
-dictionaries and tuples of such values.
+A full collection visits every item of every container in one step, which takes about 60 ms for each million
+keys. Bytes and numbers cannot be part of a cycle, so untracking their container leaks nothing.
 """
 
 from __future__ import annotations
@@ -12,5 +11,11 @@ from pyetcd._native import untrack
 
 def untracked[Item](items: list[Item]) -> list[Item]:
     """Untrack the list and return it. Its items must never be part of a cycle."""
+    untrack(items)
+    return items
+
+
+def untracked_dict[Key, Value](items: dict[Key, Value]) -> dict[Key, Value]:
+    """The same for a dictionary."""
     untrack(items)
     return items
