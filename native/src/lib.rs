@@ -23,6 +23,8 @@ mod grpc;
 mod guarded;
 mod lookup;
 mod map;
+#[cfg(target_os = "linux")]
+mod memory_file;
 mod numbers;
 mod pages;
 mod pem;
@@ -82,6 +84,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::write_back, module)?)?;
+    #[cfg(target_os = "linux")]
+    module.add_function(wrap_pyfunction!(memory_file::memory_file, module)?)?;
     module.add_function(wrap_pyfunction!(server::usable_cores, module)?)?;
     module.add_function(wrap_pyfunction!(untrack::untrack, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;

@@ -439,8 +439,8 @@ class Guarded:
 def usable_cores() -> int:
     """The cores that this process may use, by its affinity and its cgroup's quota (rounded down)."""
 
-def untrack(items: list[Any]) -> None:
-    """Hide a list from the cycle collector."""
+def untrack(items: list[Any] | dict[Any, Any]) -> None:
+    """Hide a list or a dictionary from the cycle collector."""
 
 def plain_pem(file: bytes) -> bytes:
     """Normalize a PEM file for other libraries: UTF-8, no byte order mark, trimmed lines. The classes of this
@@ -449,6 +449,9 @@ def plain_pem(file: bytes) -> bytes:
 def _authority_certificates(file: bytes) -> list[bytes]:
     """Return the certificates of a CA file in DER, as this module's classes choose them: under any label, and
     without those that have OpenSSL's trust attributes. A block labelled CERTIFICATE is not checked."""
+
+def memory_file() -> int:
+    """Open a new file that lives in memory, and return its descriptor. Only Linux has this."""
 
 def write_back(fd: int, offset: int, length: int) -> None:
     """Advise the system to start writing a range to disk. Its pages stay in memory."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import os
 import re
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
+from pyetcd import _native
 from pyetcd.base import gotext
 from pyetcd.explore.metrics import METRICS, Scrape, values
 from pyetcd.net.endpoints import Target
@@ -109,7 +111,7 @@ def tls_context(tls: Tls | None) -> SSLContext:
     if authorities == b"":  # ssl would trust the system's instead
         raise Unknown("the CA file has no certificate, or only some with OpenSSL's trust attributes")
     context = ssl.create_default_context(cadata=authorities)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # on since Python 3.13; refuses what Go accepts
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # it refuses what Go accepts
     if tls is None:
         return context
     if tls.skip_verify:
@@ -129,8 +131,8 @@ def _as_file(data: bytes) -> Iterator[str]:
     """Yield the path of a file with these bytes. On Linux it is in memory, as /tmp may be read-only."""
     from tempfile import NamedTemporaryFile
 
-    if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
-        with open(os.memfd_create("certificate"), "wb", buffering=0) as memory:
+    if sys.platform == "linux" and os.path.isdir("/proc/self/fd"):
+        with open(_native.memory_file(), "wb", buffering=0) as memory:
             memory.write(data)
             yield f"/proc/self/fd/{memory.fileno()}"
     else:
