@@ -8,6 +8,8 @@ import logging
 import os
 import resource
 import socket
+import subprocess
+import sys
 import threading
 import urllib.request
 from contextlib import suppress
@@ -276,3 +278,11 @@ def test_a_member_that_loses_its_directory_leaves_nothing_locked(tmp_path: Path)
         (tmp_path / "data").rename(tmp_path / "moved")
     with embed.Member(tmp_path / "moved") as member, member.client(timeout=60) as client:
         assert client.exists("k")
+
+
+def test_a_program_that_makes_warnings_errors_stops_its_member_quietly(tmp_path: Path) -> None:
+    program = "from pyetcd import embed\nwith embed.Member('data') as member: member.client().put('a', 'b')"
+    command = [sys.executable, "-Werror::DeprecationWarning", "-c", program]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert "Warning" not in done.stderr
+    assert "internal error" not in done.stderr

@@ -32,7 +32,7 @@ from types import TracebackType
 from typing import Final, Self
 
 from pyetcd.base import logs
-from pyetcd.base.runtime.loop import Loop
+from pyetcd.base.runtime.loop import THREADS, Loop
 from pyetcd.config.assemble import from_settings, with_defaults
 from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
@@ -200,7 +200,7 @@ class _Loop(Loop):
 
     def __init__(self) -> None:
         super().__init__()
-        self._pool: Final = DaemonPool(4, "etcd-loop")
+        self._pool: Final = DaemonPool(THREADS, "etcd-loop")
         self.set_default_executor(self._pool)
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:

@@ -6,7 +6,9 @@ import asyncio
 import math
 import socket
 import time
+import warnings
 from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from contextvars import Context
 from typing import Any
@@ -14,6 +16,7 @@ from typing import Any
 import uvloop
 
 CLOCK_SECONDS = 0.001  # the resolution of libuv's clock
+THREADS = 4  # for calls that block, such as the shutdown of a port
 
 
 class Loop(uvloop.Loop):
@@ -23,6 +26,11 @@ class Loop(uvloop.Loop):
     """
 
     time = staticmethod(time.monotonic)
+
+    def __init__(self) -> None:
+        super().__init__()
+        # mypyc's coroutines cause this when they are cancelled. As an error, it would replace CancelledError.
+        warnings.filterwarnings("ignore", r"the \(type, exc, tb\) signature of throw", DeprecationWarning)
 
     def call_later[*Ts](
         self,
@@ -51,4 +59,6 @@ def _checked_loop() -> Loop:
     except OSError as error:
         loop.close()
         raise OSError(error.errno, f"socketpair: {error.strerror}") from None
+    # The default size depends on the processors, for which a hardened host may not let us ask.
+    loop.set_default_executor(ThreadPoolExecutor(THREADS, "etcd-loop"))
     return loop
