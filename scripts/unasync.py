@@ -20,7 +20,6 @@ RULES = (
     (r"\b(Stop)?Async(?=[A-Z])", r"\1"),
     (r"\b__a(enter|exit|iter|next)__", r"__\1__"),
     (r"\ba(send|throw|close)\b", r"\1"),
-    (r"\(Generator\[(.+)\]\):", r"(Generator[\1, None]):"),  # a base class, with its return type
     (r"\bconnect_async\b", "connect"),
     (r"\bclient\.aio\b", "client.blocking"),
 )

@@ -8,7 +8,7 @@ from __future__ import annotations
 import warnings
 import weakref
 from collections.abc import Callable
-from typing import Final, NoReturn, cast, get_args
+from typing import NoReturn, cast, get_args
 
 from pyetcd.client import codec
 from pyetcd.client.arguments import (
@@ -117,13 +117,18 @@ def missing(key: Data, *, prefix: bool = False, end: Data | None = None) -> Cond
 class Operation[Result]:
     """An encoded request, and the function that decodes its response."""
 
-    __slots__ = ("decode", "field", "request", "writes")
+    __slots__ = ("_decode", "field", "request", "writes")
 
     def __init__(self, field: int, request: bytes, decode: Callable[[bytes], Result], writes: bool) -> None:
         self.field = field
         self.request = request
-        self.decode: Final = decode  # read-only, which makes the class covariant
+        self._decode = decode
         self.writes = writes
+
+    @property
+    def decode(self) -> Callable[[bytes], Result]:
+        """Read-only, which makes the class covariant."""
+        return self._decode
 
 
 def get(
