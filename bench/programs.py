@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
 
+from tests.go_programs import GO_OF_ETCD
+
 ETCD = "3.7.5"  # what bench/go/go.mod pins
 REPOSITORY = Path(__file__).parents[1]
 GO_MODULE = REPOSITORY / "bench" / "go"
@@ -43,14 +45,13 @@ def build(tools: Sequence[str] = ()) -> Programs:
             "The benchmark needs Go 1.27 or later to build real etcd and the load that drives both servers: "
             "please install it from https://go.dev/dl/ and put `go` on the PATH."
         )
-    version = subprocess.run(["go", "version"], capture_output=True, text=True, check=True).stdout.split()[2]
+    version = subprocess.check_output([*GO_OF_ETCD, "version"], text=True).split()[2]
     BUILT.mkdir(parents=True, exist_ok=True)
     modules = {GO_MODULE: "./cmd/..."}
     for tool in tools:
         modules[REPOSITORY / "tests" / "cli" / tool / "go"] = f"go.etcd.io/etcd/{tool}/v3"
     for module, packages in modules.items():
-        # etcd is released with the JSON library of Go 1.26.
-        command = ["env", "GOEXPERIMENT=nojsonv2", "go", "build", "-o", f"{BUILT}/", packages]
+        command = [*GO_OF_ETCD, "build", "-o", f"{BUILT}/", packages]
         built = subprocess.run(command, cwd=module, capture_output=True, text=True)
         if built.returncode != 0:
             last = built.stderr.strip().splitlines()[-1:] or ["no message"]

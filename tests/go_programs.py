@@ -17,6 +17,8 @@ from tests.support.missing import is_waived, missing
 
 REPOSITORY = Path(__file__).parents[1]
 BUILT = REPOSITORY / "build" / "go"
+# etcd 3.7.5 is released with this Go, which `go` fetches. Later ones judge certificates differently.
+GO_OF_ETCD = ["env", "GOTOOLCHAIN=go1.26.12", "go"]
 EVERY_CALL = str(REPOSITORY / "tests/interop/go/everycall/main.go")
 # By name: the folder of the module, and the package or file.
 PROGRAMS = {
@@ -78,8 +80,7 @@ def build(name: str) -> Path:
             return target
         if shutil.which("go") is None:
             raise CannotBuild("Go 1.27 is missing, which builds real etcd: get it from https://go.dev/dl")
-        # etcd is released with Go 1.26, whose JSON library words its errors differently. Kubernetes is not.
-        go = ["go"] if name == "apiserver38" else ["env", "GOEXPERIMENT=nojsonv2", "go"]
+        go = ["go"] if name == "apiserver38" else GO_OF_ETCD
         modules = subprocess.run([*go, "list", "-deps", package], cwd=source, capture_output=True, text=True)
         if modules.returncode:
             raise CannotBuild(f"the Go modules of {name} cannot be downloaded: {modules.stderr[-400:]}")

@@ -83,7 +83,8 @@ def _download(suite: Suite, module: str) -> Path:
 
 
 def _go(suite: Suite, *words: str) -> str:
-    run = subprocess.run(["go", *words], cwd=suite.folder, capture_output=True, text=True)
+    go = go_programs.GO_OF_ETCD if suite.name == "etcd" else ["go"]
+    run = subprocess.run([*go, *words], cwd=suite.folder, capture_output=True, text=True)
     if run.returncode:
         raise go_programs.CannotBuild(f"go {' '.join(words)} has failed:\n{run.stdout}{run.stderr}")
     return run.stdout

@@ -1,8 +1,6 @@
 module pyetcd.dev/go35
 
-go 1.27.0
-
-godebug default=go1.26 // as in etcd's releases
+go 1.26.0
 
 require go.etcd.io/etcd/server/v3 v3.5.37
 

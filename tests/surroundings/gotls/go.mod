@@ -1,5 +1,3 @@
 module pyetcd.dev/gotls
 
-go 1.27.0
-
-godebug default=go1.26 // as in etcd's releases
+go 1.26.0

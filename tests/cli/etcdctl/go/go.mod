@@ -1,8 +1,6 @@
 module pyetcd.dev/etcdctl
 
-go 1.27.0
-
-godebug default=go1.26 // as in etcd's releases
+go 1.26.0
 
 tool go.etcd.io/etcd/etcdctl/v3
 
