@@ -13,7 +13,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import grpc
@@ -83,19 +83,11 @@ def enlarge(disk: Path) -> None:
 def fill(directory: Path) -> Path:
     """Take all space that is left."""
     path = directory / "ballast"
-    with path.open("wb") as file:
-        try:
-            while True:
-                file.write(bytes(1 << 16))
-                file.flush()
-        except OSError:
-            pass
-    with path.open("ab", buffering=0) as file:
-        try:
-            while True:
-                file.write(b"\0")
-        except OSError:
-            pass
+    with path.open("wb", buffering=0) as file:
+        for size in (1 << 16, 1):
+            with suppress(OSError):
+                while True:
+                    file.write(bytes(size))
     return path
 
 

@@ -18,7 +18,7 @@ from etcd3gw.types import Event
 from etcd3gw.watch import Watcher
 
 from tests.interop.tls_servers import TlsServer
-from tests.support.certificates import Authority
+from tests.support.certificates import Authority, trusting
 
 SECONDS = 30
 
@@ -47,6 +47,7 @@ def gateway(server: TlsServer, authority: Authority) -> Iterator[Etcd3Client]:
     with requests.Session() as session:
         session.trust_env = False  # REQUESTS_CA_BUNDLE would replace the authority
         session.verify = str(authority.ca)
+        session.get_adapter("https://").init_poolmanager(1, 10, ssl_context=trusting(authority.ca))
         yield Etcd3Client("127.0.0.1", server.port, "https", timeout=SECONDS, session=session)
 
 

@@ -139,12 +139,14 @@ def test_versions_and_suites_are_those_that_were_chosen(both: Both, authority: A
         ]
         return taken, [line["error"] for line in server.rejected(2)]
 
+    # Before 3.4, OpenSSL signals secure renegotiation with a suite.
+    offered = "c02c" if ssl.OPENSSL_VERSION_INFO >= (3, 4) else "c02c ff"
     flags = {"tls_max_version": "TLS1.2", "cipher_suites": "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"}
     assert same(both(**flags), knocks) == (
         [False, True, False],
         [
             "tls: client offered only unsupported versions: [304]",
-            "tls: no cipher suite supported by both client and server; client offered: [c02c ff]",
+            f"tls: no cipher suite supported by both client and server; client offered: [{offered}]",
         ],
     )
 

@@ -90,8 +90,11 @@ def connected(port: int, how: ssl.SSLContext, server_name: str = "localhost") ->
 
 
 def ask(secured: ssl.SSLSocket) -> bytes:
-    """Make one request on an open connection."""
-    secured.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+    """Make one request on an open connection. If the server has closed that, the answer is empty."""
+    try:
+        secured.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+    except BrokenPipeError:
+        return b""
     answer = b""
     while b"}" not in answer:
         more = secured.recv(4096)

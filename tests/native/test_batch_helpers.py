@@ -37,7 +37,7 @@ def test_an_unknown_or_malformed_field_is_left_to_the_caller(message: bytes) -> 
 def test_a_leaf_refuses_what_it_cannot_hold() -> None:
     with pytest.raises(ValueError, match="one value"):
         leaf_page(3, [b"a"], [], None, 0)
-    with pytest.raises(ValueError, match="out of range"):
+    with pytest.raises(ValueError, match="too large"):
         leaf_page(3, [b"a"] * 65536, [b""] * 65536, None, 0)
 
 

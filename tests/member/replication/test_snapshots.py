@@ -310,7 +310,8 @@ def test_a_snapshot_that_cannot_be_saved_ends_the_member_and_the_log_is_kept(tmp
         async with serving(config(tmp_path), FullForSnapshots(), failures=failures) as member:
             await write_one_by_one(member, 25)
             await until(lambda: bool(failures))
-            assert [getattr(failure, "errno", None) for failure in failures] == [28]
+            # No host stops this member, so each further write may fail a snapshot again.
+            assert {getattr(failure, "errno", None) for failure in failures} == {28}
 
     asyncio.run(work())
     assert files_of(tmp_path) == []

@@ -449,7 +449,7 @@ def test_it_follows_the_size_of_its_terminal(terminal: Terminal) -> None:
 @pytest.mark.parametrize(
     ("term", "why"),
     [
-        ("nonsense", b"could not find terminal"),
+        ("nonsense", b"could not find term"),  # "terminal" or "terminfo database", by the build of curses
         ("dumb", b"the terminal cannot move its cursor"),
     ],
 )
