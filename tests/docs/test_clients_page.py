@@ -16,7 +16,7 @@ from tests.clusters.conftest import BUILD_SECONDS
 from tests.clusters.programs import OURS
 from tests.clusters.proxies import State
 from tests.docs.console import blocks
-from tests.go_programs import go_program
+from tests.go_programs import GO_OF_ETCD, go_program
 from tests.support.certificates import Authority
 from tests.support.pages import ROOT
 from tests.support.ports import free_port
@@ -35,7 +35,7 @@ def extract(language: str, file: Path) -> Path:
 def commands(tmp_path_factory: pytest.TempPathFactory) -> dict[str, list[str | Path]]:
     folder = tmp_path_factory.mktemp("programs")
     go_program("goclient")  # of the same module; it says what is missing
-    build = ["go", "build", "-ldflags=-w", "-o", folder / "jobs", extract("go", folder / "main.go")]
+    build = [*GO_OF_ETCD, "build", "-ldflags=-w", "-o", folder / "jobs", extract("go", folder / "main.go")]
     subprocess.run(build, cwd=ROOT / "tests/interop/go", check=True)
     return {"go": [folder / "jobs"], "python": [sys.executable, extract("python", folder / "jobs.py")]}
 
