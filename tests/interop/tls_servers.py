@@ -7,7 +7,7 @@ import socket
 import ssl
 import time
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from tests.interop.servers import ETCD, Server
@@ -91,14 +91,9 @@ def connected(port: int, how: ssl.SSLContext, server_name: str = "localhost") ->
 
 def ask(secured: ssl.SSLSocket) -> bytes:
     """Make one request on an open connection. If the server has closed that, the answer is empty."""
-    try:
-        secured.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
-    except BrokenPipeError:
-        return b""
     answer = b""
-    while b"}" not in answer:
-        more = secured.recv(4096)
-        if not more:
-            break
-        answer += more
+    with suppress(BrokenPipeError):
+        secured.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        while b"}" not in answer and (more := secured.recv(4096)):
+            answer += more
     return answer

@@ -43,10 +43,11 @@ def test_a_go_client_gets_its_best_key_exchange_in_one_round_trip(port, only, ag
     assert subprocess.check_output(command, text=True) == f"{agreed} false\n"
 
 
-def test_a_go_client_without_ml_kem_is_not_asked_for_a_larger_curve(port):
+@pytest.mark.parametrize(("demotes", "agreed"), [(0, "X25519"), (1, "CurveP384")])
+def test_a_go_client_without_ml_kem_is_not_asked_for_another_curve(port, demotes, agreed):
     command = [go_program("gotls"), f"-only={ANY}", f"-dial=127.0.0.1:{port}"]
-    without_ml_kem = os.environ | {"GODEBUG": "tlsmlkem=0"}
-    assert subprocess.check_output(command, text=True, env=without_ml_kem) == "X25519 false\n"
+    without_ml_kem = os.environ | {"GODEBUG": f"tlsmlkem=0,tlsdemote256ecc={demotes}"}
+    assert subprocess.check_output(command, text=True, env=without_ml_kem) == f"{agreed} false\n"
 
 
 @pytest.mark.parametrize(("only", "agreed"), AGREED)
