@@ -15,7 +15,7 @@ import pytest
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 from pyetcd.server.port.tls.certificates import PERIOD_SECONDS
-from tests.interop.tls_servers import TlsServer, ask, connected, context, knock
+from tests.interop.tls_servers import TlsServer, ask, connected, context, is_closed, knock
 from tests.support.certificates import Authority, Form, issue
 from tests.support.waiting import until
 
@@ -139,7 +139,7 @@ def test_revoked_clients_are_refused_within_a_second_on_the_connections_they_hav
             before = list(staying.done)
             until(lambda: all(now > then + 10 for now, then in zip(staying.done, before, strict=True)))
             assert leaving.done[0] <= ended + 1
-            assert not ask(idle)
+            assert is_closed(idle)
         finally:
             staying.stop()
             leaving.stop()
@@ -193,7 +193,7 @@ def test_a_removed_authority_loses_its_connections_and_a_renewed_one_keeps_them(
         assert [line["error"] for line in server.rejected(1)] == [
             "x509: certificate signed by unknown authority"
         ]
-        assert not ask(leaving)
+        assert is_closed(leaving)
         assert ask(staying).startswith(b"HTTP/1.1 200")
 
 
@@ -222,7 +222,7 @@ def test_a_revocation_closes_a_connection_while_another_file_is_invalid(
         path.write_bytes(b"nonsense")
         authority.revoke("leaver")
         assert "revoked" in server.rejected(1)[0]["error"]
-        assert not ask(leaving)
+        assert is_closed(leaving)
         assert ask(staying).startswith(b"HTTP/1.1 200")
 
 

@@ -7,7 +7,7 @@ import socket
 import ssl
 import time
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 from tests.interop.servers import ETCD, Server
@@ -90,10 +90,14 @@ def connected(port: int, how: ssl.SSLContext, server_name: str = "localhost") ->
 
 
 def ask(secured: ssl.SSLSocket) -> bytes:
-    """Make one request on an open connection. If the server has closed that, the answer is empty."""
+    """Make one request on an open connection."""
+    secured.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
     answer = b""
-    with suppress(BrokenPipeError):
-        secured.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        while b"}" not in answer and (more := secured.recv(4096)):
-            answer += more
+    while b"}" not in answer and (more := secured.recv(4096)):
+        answer += more
     return answer
+
+
+def is_closed(secured: ssl.SSLSocket) -> bool:
+    """Wait for the server to close a connection. After a write to it, OpenSSL would fail the next one too."""
+    return not secured.recv(1)
