@@ -505,3 +505,29 @@ def test_whatever_the_network_does_appends_come_in_order_and_once(seed: int) -> 
         net = Net(seed)
         net.install(patch)
         run(work(net))
+
+
+@pytest.mark.parametrize("is_reopened", [True, False])
+def test_a_request_without_a_stream_costs_the_appends_only_if_none_is_reopened(
+    net: Net, is_reopened: bool
+) -> None:
+    async def work() -> None:
+        one, two = await pair()
+        request = Message(MessageType.MsgReadIndex, to=2, from_=1, entries=[Entry(0, 0, 0, b"id")])
+        one.transport.send([heartbeat()])
+        await asyncio.sleep(0.01)
+        listener = net.listening.pop("10.0.0.1:2380")
+        for call in list(two.server._streams):
+            if call in two.server._other:
+                two.server.tear(call)
+        await asyncio.sleep(0.01)
+        net.dials.clear()
+        one.transport.send([request])
+        if is_reopened:
+            net.listening["10.0.0.1:2380"] = listener
+        await asyncio.sleep(1.0)
+        assert two.raft.got.count(request) == 1
+        asked = [dial for dial in net.dials if dial[0] == "10.0.0.2:2380" and "/raft/probing" not in dial[2]]
+        assert asked == ([] if is_reopened else [("10.0.0.2:2380", "GET", "/raft/stream/msgapp/1"), PIPELINE])
+
+    scene(work())

@@ -40,6 +40,9 @@ from pyetcd.raft import InvalidMessage, Message, MessageType, ProposalDropped
 
 FORWARDED: Final = frozenset((MessageType.MsgProp, MessageType.MsgReadIndex, MessageType.MsgTransferLeader))
 
+# A peer reopens a lost stream within a tenth of a second. Waiting for that spares the one that still works.
+REOPEN_SECONDS: Final = 0.25
+
 _log = logs.get("peer")
 
 
@@ -79,6 +82,7 @@ class Peer:
         self._gives_streams = False  # it has accepted `_incoming_appends` at least once
         self._is_listed = False  # by the process that has accepted `_incoming_appends`, and is still there
         self._held: list[Message] = []  # until that is known
+        self._asking: asyncio.TimerHandle | None = None
         self._reader = NOTHING  # what the process that reads `_messages` has announced
         _log.info("starting remote peer", {"remote-peer-id": hex_id(link.id)})
         self._pipeline = Pipeline(link)
@@ -145,13 +149,18 @@ class Peer:
         return is_request and self._gives_streams and not (self._is_listed and self._incoming_appends.is_open)
 
     def _hold(self, message: Message) -> bool:
-        """Keep a request until the peer has answered a new dial. Return False if too many wait."""
+        """Keep a request until the peer asks for a stream or answers a new dial. False if too many wait."""
         if len(self._held) >= pipeline.QUEUE_MAX:
             return False
         self._held.append(message)
-        if self._incoming_appends.is_open:
-            self._incoming_appends.redial()  # raft repeats the appends that this loses
+        if self._incoming_appends.is_open and self._asking is None:
+            self._asking = self.link.loop.call_later(REOPEN_SECONDS, self._ask_anew)
         return True
+
+    def _ask_anew(self) -> None:
+        self._asking = None
+        if self._held and self._incoming_appends.is_open:
+            self._incoming_appends.redial()  # raft repeats the appends that this loses
 
     def _has_stream_for(self, message: Message) -> bool:
         if message.is_bound_proposal and not self._reader.takes_bound_proposals:
@@ -170,6 +179,9 @@ class Peer:
         else:
             self._reader = announcement
             self._messages.attach(call)
+            held, self._held = self._held, []
+            for message in held:
+                self.send(message)
 
     def receive(self, message: Message) -> None:
         """Check a message from one of this peer's streams and pass it to raft."""
@@ -191,6 +203,8 @@ class Peer:
         """Stop all traffic, and return the tasks that the caller must await."""
         who = {"remote-peer-id": hex_id(self.link.id)}
         _log.info("stopping remote peer", who)
+        if self._asking is not None:
+            self._asking.cancel()
         self._appends.stop()
         self._messages.stop()
         self._pipeline.stop()
