@@ -531,3 +531,15 @@ def test_a_request_without_a_stream_costs_the_appends_only_if_none_is_reopened(
         assert asked == ([] if is_reopened else [("10.0.0.2:2380", "GET", "/raft/stream/msgapp/1"), PIPELINE])
 
     scene(work())
+
+
+def test_after_a_pause_the_answer_to_an_earlier_dial_does_not_count(net: Net) -> None:
+    async def work() -> None:
+        one = Member(1)
+        net.silent.add("10.0.0.2:2380")
+        one.transport.add_peer(2, [Member(2).url])
+        net.dials.clear()
+        one.transport.doubt_peers()
+        assert net.dials == [("10.0.0.2:2380", "GET", "/raft/stream/msgapp/1")]
+
+    scene(work())

@@ -141,8 +141,10 @@ class Peer:
             self._dropped(message)
 
     def doubt(self) -> None:
-        """Stop trusting an open stream, whose end may wait unread."""
+        """Stop trusting an open stream, whose end may wait unread, and a dial, whose answer may."""
         self._is_listed = False
+        if not self._incoming_appends.is_open:
+            self._incoming_appends.redial()
 
     def _must_wait(self, message: Message) -> bool:
         is_request = message.type in FORWARDED and not message.is_bound_proposal  # Go has no `BOUND_PATH`
