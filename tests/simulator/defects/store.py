@@ -186,7 +186,7 @@ IMAGINED = (
     ),
     defect(
         "a read without values takes an updated key for new",
-        ("store/mvcc/index.py", "self.origins.update(part, key, old, lease)", "pass"),
+        ("store/mvcc/index.py", "self.origins.update(part, key, revision, old, lease)", "pass"),
         schedule="versions_outlast_a_compaction",
     ),
 )

@@ -176,7 +176,7 @@ class Pair:
         keys = list(have.keys)
         bare = [without_value(record) for record in self.store._reader.records(have.now(keys))]
         for index in (have, restored):
-            for known, stored in zip(index.without_values(keys, have.now(keys)), bare, strict=True):
+            for known, stored in zip(index.without_values(keys, have.now(keys), have.top), bare, strict=True):
                 assert known in (None, stored)
         assert list(have.dead) == sorted(key for key in have.history if key not in have.live)
 

@@ -99,6 +99,32 @@ def test_no_current_key_needs_its_record() -> None:
     asyncio.run(run())
 
 
+def test_a_key_that_was_updated_since_needs_its_record_only_if_it_may_have_had_a_lease() -> None:
+    def reads(store: Store) -> int:
+        check(store, listed)
+        store._reader.cache, backend.reads = RecordCache(), 0
+        everything(store, True, listed)
+        return backend.reads
+
+    backend, book = CountingBackend(), Book(*LEASES)
+    store = started(backend, book)
+    for key in (b"first", b"second", b"second", b"reborn", b"gone"):
+        store.put_simple(key, b"value")
+    store.put_simple(b"leased", b"value", LEASES[0])
+    listed = store.revision
+    for key in (b"first", b"second", b"second", b"second"):
+        store.put_simple(key, b"later")
+    assert reads(store) == 0
+    for key in (b"reborn", b"gone"):
+        store.delete_range(DeleteRangeRequest(key=key))
+    for _ in range(3):
+        store.put_simple(b"reborn", b"later")
+    store.put_simple(b"leased", b"later", LEASES[1])
+    assert reads(store) == 3
+    store.put_simple(b"leased", b"later")
+    assert reads(store) == reads(started(backend, book)) == 5
+
+
 @pytest.mark.parametrize(
     ("options", "reads"),
     [

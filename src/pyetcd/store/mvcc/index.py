@@ -34,7 +34,7 @@ from pyetcd.base.containers.shards import Shards, part_of
 from pyetcd.store.mvcc.births_and_deaths import BirthsAndDeaths
 from pyetcd.store.mvcc.large_records import LargeRecords
 from pyetcd.store.mvcc.origins import Origins
-from pyetcd.store.mvcc.past import WIDTH, Past, first, latest, place_of, push
+from pyetcd.store.mvcc.past import WIDTH, Past, count_from, first, latest, place_of, push
 from pyetcd.store.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 
 
@@ -80,7 +80,7 @@ class KeyIndex:
         history = self.history.parts[part]
         if old:
             push(history, key, old)
-            self.origins.update(part, key, old, lease)
+            self.origins.update(part, key, revision, old, lease)
             return
         if history and key in history:
             self.dead.remove(key)
@@ -134,15 +134,22 @@ class KeyIndex:
         """The revision numbers of live keys."""
         return sharded_values(self.live.parts, keys)
 
-    def without_values(self, keys: list[bytes], revisions: list[int]) -> list[bytes | None]:
+    def without_values(self, keys: list[bytes], revisions: list[int], bound: int) -> list[bytes | None]:
         """Encode rows of `walk` for a keys-only read. None stands for a record that must be read."""
         origins, history, live = self.origins, self.history, self.live
         return [
-            None
+            self._former_without_value(key, revisions[at], bound)
             if key in history and live.get(key) != revisions[at]
             else origins.without_value(key, revisions[at])
             for at, key in enumerate(keys)
         ]
+
+    def _former_without_value(self, key: bytes, revision: int, bound: int) -> bytes | None:
+        if key not in self.live:
+            return None
+        return self.origins.former_without_value(
+            key, revision, count_from(self.history[key], revision), bound
+        )
 
     def walk(
         self, start: bytes, end: bytes | None, bound: int, limit: int

@@ -71,7 +71,7 @@ class Listing:
                 if self.reads_records:
                     records = reader.records(revisions)
                 else:
-                    records = yield from reader.without_values(keys, revisions)
+                    records = yield from reader.without_values(keys, revisions, self.bound)
                 packed = (
                     self.heads.pack_without_values(records) if self.keys_only else self.heads.pack(records)
                 )

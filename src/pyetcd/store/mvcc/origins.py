@@ -5,6 +5,9 @@ revision number says it all, and they cost no memory here. `Origins` lists the o
 A start fills it in, and an update counts the version up. A key whose record has unusual numbers is unknown,
 until a compaction finds a usual one. A put stores these numbers, so they must be exactly those of the record.
 
+A long list also meets keys that were updated after its revision. Their former numbers follow from today's,
+apart from a lease, so this is done only for keys that cannot have had one.
+
 This saves two thirds of the CPU of a keys-only read of 100,000 keys. If the database exceeds the memory, it
 also saves a read from the disk for each key.
 """
@@ -28,10 +31,11 @@ class Origins:
     """The lease, create revision and version of live keys, as one number, from its high bits to its low
     ones. A dead key's entry means nothing."""
 
-    __slots__ = ("listed",)
+    __slots__ = ("listed", "unleased_at")
 
     def __init__(self) -> None:
         self.listed: Shards[bytes, int] = Shards()
+        self.unleased_at = 0  # no put after this revision number has taken the lease off a known key
 
     def learn(self, key: bytes, revision: int, record: bytes) -> None:
         """Take in the latest record of a key."""
@@ -46,12 +50,14 @@ class Origins:
         """Take in the put of a new key that has a lease."""
         self.listed[key] = _with_lease(revision >> SHIFT << VERSION_BITS | 1, lease)
 
-    def update(self, part: int, key: bytes, old: int, lease: int) -> None:
+    def update(self, part: int, key: bytes, revision: int, old: int, lease: int) -> None:
         """Take in a put over the revision `old`. `part` is the key's shard."""
         listed = self.listed.parts[part]
         origin = listed.get(key)
         if origin is None:
             origin = old >> SHIFT << VERSION_BITS | 1
+        elif not lease and origin >> _LEASE_SHIFT:
+            self.unleased_at = revision
         is_known = origin != UNKNOWN and origin & VERSION_MAX != VERSION_MAX
         listed[key] = _with_lease(origin + 1, lease) if is_known else UNKNOWN
 
@@ -61,14 +67,25 @@ class Origins:
 
     def without_value(self, key: bytes, revision: int) -> bytes | None:
         """Encode a key's latest record without its value, or return None if it must be read."""
-        origin, main = self.listed.get(key), varint(revision >> SHIFT)
+        origin = self.listed.get(key)
         if origin is None:
+            main = varint(revision >> SHIFT)
             return b"\x0a%b%b\x10%b\x18%b\x20\x01" % (varint(len(key)), key, main, main)
-        if origin == UNKNOWN:
+        return None if origin == UNKNOWN else _encoded(key, revision, origin)
+
+    def former_without_value(self, key: bytes, revision: int, changes: int, bound: int) -> bytes | None:
+        """Like `without_value`, for the record that a live key had at `bound`, so many `changes` ago."""
+        origin = self.listed.get(key) or UNKNOWN
+        was_recreated = origin & VERSION_MAX <= changes
+        if was_recreated or origin >> _LEASE_SHIFT or bound < self.unleased_at:
             return None
-        created, version = varint(_with_lease(origin, 0) >> VERSION_BITS), varint(origin & VERSION_MAX)
-        lease = tail(b"", origin >> _LEASE_SHIFT)
-        return b"\x0a%b%b\x10%b\x18%b\x20%b%b" % (varint(len(key)), key, created, main, version, lease)
+        return _encoded(key, revision, origin - changes)
+
+
+def _encoded(key: bytes, revision: int, origin: int) -> bytes:
+    created, version = varint(_with_lease(origin, 0) >> VERSION_BITS), varint(origin & VERSION_MAX)
+    main, lease = varint(revision >> SHIFT), tail(b"", origin >> _LEASE_SHIFT)
+    return b"\x0a%b%b\x10%b\x18%b\x20%b%b" % (varint(len(key)), key, created, main, version, lease)
 
 
 def _with_lease(origin: int, lease: int) -> int:

@@ -49,6 +49,11 @@ def latest(past: Past, bound: int) -> int:
     return int.from_bytes(past[at : at + WIDTH], "big") if at >= 0 else 0
 
 
+def count_from(past: Past, revision: int) -> int:
+    """The number of revisions from `revision` on, which is one of them."""
+    return 1 if isinstance(past, int) else (len(past) - place_of(past, revision)) // WIDTH
+
+
 def first(past: Past) -> int:
     """The oldest revision."""
     return past if isinstance(past, int) else int.from_bytes(past[:WIDTH], "big")

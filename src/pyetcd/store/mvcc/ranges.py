@@ -251,7 +251,7 @@ class Ranges:
                 if reads_records:
                     records = reader.records(revisions)
                 elif needs_fields:
-                    records = yield from reader.without_values(keys, revisions)
+                    records = yield from reader.without_values(keys, revisions, bound)
                 found = _sort_rows(request, keys, revisions, records)
                 records = []  # a job that waits must not hold them
                 if isinstance(rows, SortedRows) or rows.added < limit:

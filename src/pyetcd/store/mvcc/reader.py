@@ -156,9 +156,9 @@ class Reader:
             found[at] = record
         return found  # type: ignore[return-value]
 
-    def without_values(self, keys: list[bytes], revisions: list[int]) -> Job[list[bytes]]:
+    def without_values(self, keys: list[bytes], revisions: list[int], bound: int) -> Job[list[bytes]]:
         """Like `records`, for a keys-only read. Small records may still have their values."""
-        found = self.index.without_values(keys, revisions)
+        found = self.index.without_values(keys, revisions, bound)
         missing = [revisions[at] for at, record in enumerate(found) if record is None]
         records: list[bytes] = []
         for some in self.read(missing):

@@ -113,7 +113,7 @@ def restore(
     compacted = _revision_in(backend, schema.FINISHED_COMPACT)
     scheduled = _revision_in(backend, schema.SCHEDULED_COMPACT)
     revision = max(main_of(indexer.number), compacted, scheduled, 1)
-    index.top = index.births_and_deaths.floor = bound_of(revision)
+    index.top = index.births_and_deaths.floor = index.origins.unleased_at = bound_of(revision)
     index.keys = yield from in_order(map(list, index.live.parts))
     index.dead = yield from in_order(_dead(index))
     if compacted >= 0:
