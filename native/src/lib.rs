@@ -98,6 +98,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(pages::is_plain_leaf, module)?)?;
     module.add_function(wrap_pyfunction!(pages::branch_items, module)?)?;
     module.add_function(wrap_pyfunction!(pages::leaf_items, module)?)?;
+    module.add_function(wrap_pyfunction!(scans::scan_joined, module)?)?;
     module.add_function(wrap_pyfunction!(scans::scan_rows, module)?)?;
     module.add_function(wrap_pyfunction!(scans::take_leaves, module)?)?;
     Ok(())

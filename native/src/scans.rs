@@ -12,50 +12,83 @@ use crate::pages::{DEPTH_MAX, LEAF, OVERLAP_MAX, Page, Tree, is_plain_leaf};
 type Row<'py> = (Bound<'py, PyBytes>, Bound<'py, PyBytes>);
 
 #[derive(IntoPyObject)]
-pub enum Scanned<'py> {
-    Rows(Vec<Row<'py>>),
+pub enum Scanned<Found> {
+    Rows(Found),
     CorruptPage(u64),
 }
 
-/// The rows of the tree of `root` with keys in `range`: at most `limit`, and up to the leaf in which the values reach
-/// `bytes_max`. A bound of 0 is none.
+/// Keys from the first up to the second, at most so many rows, and up to the leaf in which the values reach so many
+/// bytes. A bound of 0 is none.
+type Bounds = (Vec<u8>, Option<Vec<u8>>, usize, usize);
+
+/// The rows of the tree of `root` within `bounds`.
 #[pyfunction]
 pub fn scan_rows<'py>(
     map: &Bound<'py, PyAny>,
     page_bytes: usize,
     root: u64,
-    range: (Vec<u8>, Option<Vec<u8>>),
-    limit: usize,
-    bytes_max: usize,
+    bounds: Bounds,
     sums: Option<&Bound<'py, PyAny>>,
-) -> PyResult<Scanned<'py>> {
+) -> PyResult<Scanned<Vec<Row<'py>>>> {
+    let (py, mut rows) = (map.py(), Vec::new());
+    let keep = |key: &[u8], value: &[u8]| rows.push((PyBytes::new(py, key), PyBytes::new(py, value)));
+    Ok(scan(map, page_bytes, root, bounds, sums, keep)?.map_or_else(Scanned::CorruptPage, |_| Scanned::Rows(rows)))
+}
+
+/// Like `scan_rows`, but join all keys and values. Returns them with the last key, which is empty if there is none.
+#[pyfunction]
+pub fn scan_joined<'py>(
+    map: &Bound<'py, PyAny>,
+    page_bytes: usize,
+    root: u64,
+    bounds: Bounds,
+    sums: Option<&Bound<'py, PyAny>>,
+) -> PyResult<Scanned<Row<'py>>> {
+    let (py, mut joined, mut last) = (map.py(), Vec::new(), 0..0);
+    let keep = |key: &[u8], value: &[u8]| {
+        last = joined.len()..joined.len() + key.len();
+        joined.extend_from_slice(key);
+        joined.extend_from_slice(value);
+    };
+    Ok(scan(map, page_bytes, root, bounds, sums, keep)?.map_or_else(Scanned::CorruptPage, |_| {
+        Scanned::Rows((PyBytes::new(py, &joined), PyBytes::new(py, &joined[last])))
+    }))
+}
+
+/// Pass each row to `keep`. The inner error is the number of a corrupt page.
+fn scan(
+    map: &Bound<'_, PyAny>,
+    page_bytes: usize,
+    root: u64,
+    (start, end, limit, bytes_max): Bounds,
+    sums: Option<&Bound<'_, PyAny>>,
+    keep: impl FnMut(&[u8], &[u8]),
+) -> PyResult<Result<bool, u64>> {
     let py = map.py();
     let (map, sums) = (PyBuffer::<u8>::get(map)?, sums.map(PyBuffer::<u32>::get).transpose()?);
     let tree = Tree::of(py, &map, page_bytes, sums.as_ref())?;
     let mut scan = Scan {
-        py,
-        start: &range.0,
-        end: range.1.as_deref(),
-        limit,
+        start: &start,
+        end: end.as_deref(),
+        rows_left: if limit == 0 { usize::MAX } else { limit },
         bytes_left: if bytes_max == 0 { usize::MAX } else { bytes_max },
         unread_bytes: map.len_bytes(),
-        rows: Vec::new(),
+        keep,
     };
-    Ok(scan.below(&tree, root, 0).map_or_else(Scanned::CorruptPage, |_| Scanned::Rows(scan.rows)))
+    Ok(scan.below(&tree, root, 0))
 }
 
-struct Scan<'a, 'py> {
-    py: Python<'py>,
+struct Scan<'a, Keep> {
     start: &'a [u8],
     end: Option<&'a [u8]>,
-    limit: usize,
+    rows_left: usize,
     bytes_left: usize,
     /// The map's size minus that of the pages visited. It runs out only if a corrupt tree repeats a page.
     unread_bytes: usize,
-    rows: Vec<Row<'py>>,
+    keep: Keep,
 }
 
-impl Scan<'_, '_> {
+impl<Keep: FnMut(&[u8], &[u8])> Scan<'_, Keep> {
     /// Take the rows below a page. Returns whether more are wanted, or the number of a corrupt page.
     fn below(&mut self, tree: &Tree<'_>, id: u64, depth: usize) -> Result<bool, u64> {
         let page = tree.page(id).filter(|_| depth <= DEPTH_MAX).ok_or(id)?;
@@ -80,9 +113,10 @@ impl Scan<'_, '_> {
                 return Some(false);
             }
             if key >= self.start {
-                self.rows.push((PyBytes::new(self.py, key), PyBytes::new(self.py, value)));
+                (self.keep)(key, value);
+                self.rows_left -= 1;
                 self.bytes_left = self.bytes_left.saturating_sub(value.len());
-                if self.rows.len() == self.limit {
+                if self.rows_left == 0 {
                     return Some(false);
                 }
             }

@@ -556,16 +556,17 @@ class Map:
     def read(self, offset: int, length: int) -> bytes:
         """Read up to `length` bytes without the GIL. Call this from a worker thread."""
 
+type _Bounds = tuple[bytes, bytes | None, int, int]  # start, end, limit, bytes_max
+
 def scan_rows(
-    map: Map,
-    page_bytes: int,
-    root: int,
-    range: tuple[bytes, bytes | None],
-    limit: int,
-    bytes_max: int,
-    sums: array[int] | None,
+    map: Map, page_bytes: int, root: int, bounds: _Bounds, sums: array[int] | None
 ) -> list[tuple[bytes, bytes]] | int:
     """Do the work of `Pages.scan` in a bbolt B+tree. Return the number of a page if that is corrupt."""
+
+def scan_joined(
+    map: Map, page_bytes: int, root: int, bounds: _Bounds, sums: array[int] | None
+) -> tuple[bytes, bytes] | int:
+    """Like `scan_rows`, but return all keys and values joined, and the last key."""
 
 def take_leaves(
     map: Map,

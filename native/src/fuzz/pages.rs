@@ -73,7 +73,7 @@ fn read_as_tree(py: Python<'_>, file: &[u8]) -> PyResult<()> {
     let sums: Vec<u8> = file.chunks(PAGE_BYTES).flat_map(|page| crc32c::crc32c(page).to_ne_bytes()).collect();
     let sums = PyMemoryView::from(&PyByteArray::new(py, &sums))?.call_method1("cast", ("I",))?;
     let found = find_many(py, &map, PAGE_BYTES, 0, keys.clone(), file.len().is_multiple_of(2).then_some(&sums))?;
-    let scanned = scan_rows(&map, PAGE_BYTES, 0, (Vec::new(), None), 0, 0, None)?;
+    let scanned = scan_rows(&map, PAGE_BYTES, 0, (Vec::new(), None, 0, 0), None)?;
     let visits = (0..=pages as u64).map(|id| (id, PyBytes::new(py, b""), None)).collect();
     let used = PyByteArray::new(py, &vec![0; pages]);
     let (_, marks) = take_leaves(&map, PAGE_BYTES, visits, PyBuffer::get(&used)?, PyBuffer::get(&sums)?, true)?;

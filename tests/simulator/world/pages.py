@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from typing import Any
 
-from pyetcd._native import Map, find_many, scan_rows
+from pyetcd._native import Map, find_many, scan_joined, scan_rows
 from pyetcd.store.storage.bolt import tree
 from pyetcd.store.storage.bolt.absence import absent
 from pyetcd.store.storage.bolt.tree import Bucket, Pages
@@ -57,14 +58,18 @@ def watched_lookups() -> Iterator[None]:
         map.touched += absent(Pages("", page_bytes, map), Bucket(root, 0), keys)
         return find_many(map, page_bytes, root, keys, sums)
 
-    def watched_scan(map: ColdMap, page_bytes: int, root: int, range: tuple, *bounds: object) -> object:
-        rows = scan_rows(map, page_bytes, root, range, *bounds)
-        keys = [range[0], *(key for key, _ in rows)]
+    def watched_scan(map: ColdMap, page_bytes: int, root: int, bounds: tuple, sums: object) -> object:
+        rows = scan_rows(map, page_bytes, root, bounds, sums)
+        keys = [bounds[0], *(key for key, _ in rows)]
         map.touched += absent(Pages("", page_bytes, map), Bucket(root, 0), keys)
         return rows
 
-    tree.find_many, tree.scan_rows = watched, watched_scan
+    def watched_join(*arguments: Any) -> object:
+        watched_scan(*arguments)
+        return scan_joined(*arguments)
+
+    tree.find_many, tree.scan_rows, tree.scan_joined = watched, watched_scan, watched_join
     try:
         yield
     finally:
-        tree.find_many, tree.scan_rows = find_many, scan_rows
+        tree.find_many, tree.scan_rows, tree.scan_joined = find_many, scan_rows, scan_joined

@@ -20,7 +20,6 @@ and the storage version in `meta`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
 from typing import NamedTuple, Protocol
 
 from pyetcd._native import crc32c, crc_of_rows
@@ -35,7 +34,6 @@ from pyetcd.store.mvcc.revision import (
     parse_bucket_key,
     parse_bucket_keys,
 )
-from pyetcd.store.mvcc.scans import slices
 from pyetcd.store.storage import schema
 
 SLICE_RECORDS = 1000
@@ -160,9 +158,8 @@ class HashSource(Protocol):
     """A read transaction on one committed state (`store.storage.bolt.Pin`)."""
 
     def buckets(self) -> Iterable[bytes]: ...
-    def scan(
-        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0, bytes_max: int = 0
-    ) -> list[tuple[bytes, bytes]]: ...
+    def scan(self, bucket: bytes, start: bytes) -> list[tuple[bytes, bytes]]: ...
+    def scan_joined(self, bucket: bytes, start: bytes, limit: int) -> tuple[bytes, bytes]: ...
 
 
 def hash_and_revision(
@@ -173,18 +170,29 @@ def hash_and_revision(
     `has_after` is the method of the database's `seams.Paging`.
     """
     crc = 0
-    revision = 1
+    meta = database.scan(schema.META, b"")
+    # The last revision may survive only in `meta`.
+    revisions = [value for name, value in meta if name in (schema.SCHEDULED_COMPACT, schema.FINISHED_COMPACT)]
     for bucket in sorted(database.buckets()):
         crc = crc32c(bucket, crc)
-        for rows in slices(database, bucket, b"", None, SLICE_RECORDS, partial(has_after, bucket)):
-            counted = (
-                [row for row in rows if row[0] not in schema.NOT_HASHED] if bucket == schema.META else rows
-            )
-            crc = crc_of_rows(counted, crc)
-            if rows and bucket == schema.KEY:
-                revision = max(revision, main_of(parse_bucket_key(rows[-1][0])))
-            yield
-    for name, value in database.scan(schema.META, b""):  # the last revision may survive only in `meta`
-        if name in (schema.SCHEDULED_COMPACT, schema.FINISHED_COMPACT):
-            revision = max(revision, main_of(parse_bucket_key(value)))
-    return crc, revision
+        if bucket == schema.META:
+            crc = crc_of_rows([row for row in meta if row[0] not in schema.NOT_HASHED], crc)
+            continue
+        crc, last = yield from _hash_bucket(database, bucket, crc, has_after)
+        if last and bucket == schema.KEY:
+            revisions.append(last)
+    return crc, max([1, *[main_of(parse_bucket_key(each)) for each in revisions]])
+
+
+def _hash_bucket(
+    database: HashSource, bucket: bytes, crc: int, has_after: Callable[[bytes, bytes, int], bool]
+) -> Job[tuple[int, bytes]]:
+    """Continue `crc` over a bucket's rows, and return it with the last key."""
+    start = b""
+    while True:
+        if has_after(bucket, start, SLICE_RECORDS):
+            joined, last = database.scan_joined(bucket, start, SLICE_RECORDS)
+            if not joined:
+                return crc, start[:-1]
+            crc, start = crc32c(joined, crc), last + b"\0"
+        yield

@@ -312,6 +312,10 @@ def test_a_scan_names_the_page_that_has_changed_since_the_opening(good, tmp_path
                 assert dict(pin.scan(b"key")) == states[-1][b"key"], "the page is of no use to this bucket"
             except DatabaseCorrupt as error:
                 named[number] = error.page
+            if number in named:
+                with pytest.raises(DatabaseCorrupt) as again:
+                    pin.scan_joined(b"key", b"", 0)
+                assert again.value.page == number
     database.close()
     assert len(named) >= 70
     assert list(named) == list(named.values())

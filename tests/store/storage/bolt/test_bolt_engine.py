@@ -64,6 +64,9 @@ def test_what_was_put_and_deleted_is_what_is_read(
         )
         assert database.pages.scan(bucket, start, end, limit) == wanted[: limit or None]
     assert database.pages.last_key(bucket) == max(model[b"b"], default=None)
+    rows = sorted(row for row in model[b"b"].items() if row[0] >= b"0100")[:5]
+    joined = b"".join(key + value for key, value in rows)
+    assert database.pages.scan_joined(bucket, b"0100", 5) == (joined, rows[-1][0] if rows else b"")
     database.close()
 
 

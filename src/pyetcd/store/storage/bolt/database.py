@@ -593,6 +593,11 @@ class Pin:
         found = self.state.buckets.get(bucket)
         return [] if found is None else self.pages.scan(found, start, end, limit, bytes_max)
 
+    def scan_joined(self, bucket: bytes, start: bytes, limit: int) -> tuple[bytes, bytes]:
+        """As `Pages.scan_joined`, for a bucket that exists."""
+        assert not self._closed, "a closed pin cannot be read"
+        return self.pages.scan_joined(self.state.buckets[bucket], start, limit)
+
     def leaves(self, bucket: bytes, start: bytes = b"") -> Iterator[tuple[Sequence[bytes], Sequence[bytes]]]:
         """Yield a bucket's keys and values leaf by leaf, starting at the leaf of `start`."""
         found = self.state.buckets.get(bucket)

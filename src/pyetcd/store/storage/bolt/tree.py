@@ -21,7 +21,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyetcd._native import Map, crc32c, find_many, scan_rows, sums_of
+from pyetcd._native import Map, crc32c, find_many, scan_joined, scan_rows, sums_of
 from pyetcd.store.storage.bolt import page
 from pyetcd.store.storage.bolt.errors import CHANGED, DatabaseCorrupt
 
@@ -197,11 +197,26 @@ class Pages:
             keys, values = bucket.inline.keys, bucket.inline.values
             places = range(bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end))
             return [(keys[at], values[at]) for at in places][: limit or len(keys)]
-        found = scan_rows(self.map, self.page_size, bucket.root, (start, end), limit, bytes_max, self.sums)
+        found = scan_rows(self.map, self.page_size, bucket.root, (start, end, limit, bytes_max), self.sums)
         if isinstance(found, int):
-            self.read(found)  # names most kinds of damage
-            raise self.corrupt(found, "its elements are unsound, or it is referred to twice")
+            raise self._unscannable(found)
         return found
+
+    def scan_joined(self, bucket: Bucket, start: bytes, limit: int) -> tuple[bytes, bytes]:
+        """Return the joined keys and values of a scan's next slice, and its last key, if there is one."""
+        if bucket.inline is not None:
+            rows = self.scan(bucket, start, None, limit)
+            return b"".join([key + value for key, value in rows]), rows[-1][0] if rows else b""
+        found = scan_joined(
+            self.map, self.page_size, bucket.root, (start, None, limit, SCAN_BYTES), self.sums
+        )
+        if isinstance(found, int):
+            raise self._unscannable(found)
+        return found
+
+    def _unscannable(self, page_id: int) -> DatabaseCorrupt:
+        self.read(page_id)  # raises for most kinds of damage, and names them
+        return self.corrupt(page_id, "its elements are unsound, or it is referred to twice")
 
     def leaves(self, bucket: Bucket, start: bytes = b"") -> Iterator[tuple[Sequence[bytes], Sequence[bytes]]]:
         """Yield keys and values leaf by leaf, starting at the leaf of `start`."""

@@ -167,7 +167,7 @@ class Walk:
         """Give the reader the rows below a branch page whose leaves have all been verified."""
         start = b""
         while rows := scan_rows(
-            self._map, self._size, branch, (start, None), REST_ROWS, SCAN_BYTES, self.sums
+            self._map, self._size, branch, (start, None, REST_ROWS, SCAN_BYTES), self.sums
         ):
             if isinstance(rows, int):
                 raise self.corrupt(rows, CHANGED)
