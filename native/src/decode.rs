@@ -48,12 +48,14 @@ fn take_message<'a>(rest: &mut &'a [u8], tag: u8, columns: &[u8], values: &mut [
 
 /// Take a field with one of the one-byte `tags`, and return the index of its tag and its value.
 pub fn take_field<'a>(rest: &mut &'a [u8], tags: &[u8]) -> Option<(usize, Value<'a>)> {
-    let (tag, after) = rest.split_first()?;
+    let tag = rest.split_off_first()?;
     let index = tags.iter().position(|known| known == tag)?;
-    let last = after.iter().take(10).position(|byte| *byte < 0x80)?;
-    let number = after[..=last].iter().rev().fold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7f));
+    let number = take_varint(rest)?;
     let length = if tag & WIRE_TYPE == VARINT { 0 } else { usize::try_from(number).ok()? };
-    let (bytes, after) = after[last + 1..].split_at_checked(length)?;
-    *rest = after;
-    Some((index, (number, bytes)))
+    Some((index, (number, rest.split_off(..length)?)))
+}
+
+pub fn take_varint(rest: &mut &[u8]) -> Option<u64> {
+    let last = rest.iter().take(10).position(|byte| *byte < 0x80)?;
+    Some(rest.split_off(..=last)?.iter().rev().fold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7f)))
 }

@@ -145,7 +145,7 @@ fn size(items: &Items<'_>, extra_each: usize) -> usize {
     items.iter().map(|item| item.as_bytes().len() + extra_each).sum()
 }
 
-fn put_field(out: &mut Vec<u8>, tag: &[u8], content: &[u8]) {
+pub fn put_field(out: &mut Vec<u8>, tag: &[u8], content: &[u8]) {
     out.extend_from_slice(tag);
     put_varint(out, content.len() as u64);
     out.extend_from_slice(content);

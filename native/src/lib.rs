@@ -32,6 +32,7 @@ mod scans;
 mod server;
 mod socket;
 mod system;
+mod trim;
 mod untrack;
 mod variant_name;
 mod wake;
@@ -87,6 +88,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     #[cfg(target_os = "linux")]
     module.add_function(wrap_pyfunction!(memory_file::memory_file, module)?)?;
     module.add_function(wrap_pyfunction!(server::usable_cores, module)?)?;
+    module.add_function(wrap_pyfunction!(trim::trimmed, module)?)?;
     module.add_function(wrap_pyfunction!(untrack::untrack, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sorted_bytes, module)?)?;

@@ -498,6 +498,13 @@ def delimited_without(tag: bytes, items: Sequence[bytes], columns: bytes, omitte
     Return None if an item is malformed or has a tag that is not among `columns`.
     """
 
+def trimmed(message: bytes, rules: dict[int, Any], count: int) -> bytes:
+    """Copy a protobuf message, and treat its length-delimited fields by the `rules` for their numbers.
+
+    A dictionary has the rules for a nested message. True drops the field's first `count` bytes, and False the
+    whole field. Raise ValueError if the message is malformed.
+    """
+
 def log_frames(head: bytes, tag: bytes, bodies: Sequence[bytes], crc: int) -> tuple[bytes, int]:
     """Frame each body for the log, behind `head`, the rolling checksum and `tag`. Return the last one too."""
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd._native import Cache, delimited, flat_messages, leaf_page, sharded_values, sorted_bytes
+from pyetcd._native import Cache, delimited, flat_messages, leaf_page, sharded_values, sorted_bytes, trimmed
 from pyetcd.base.containers.shards import Shards
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse, RangeResponse
 from pyetcd.store.mvcc import revision
@@ -32,6 +32,29 @@ def test_flat_messages_are_decoded_up_to_a_cut(rows: list[tuple[int, bytes]], dr
 @pytest.mark.parametrize("message", [b"\x38\x01", b"\x0a\x05a", b"\x30", b"\x30" + b"\xff" * 10 + b"\x01"])
 def test_an_unknown_or_malformed_field_is_left_to_the_caller(message: bytes) -> None:
     assert flat_messages(delimited(b"\x12", [b"", message, b""]), 0, 0x12, b"\x30\x0a") == ([(0, b"")], 2)
+
+
+@given(
+    st.lists(st.tuples(st.binary(min_size=3, max_size=300), st.binary(max_size=300), st.integers(0, 2**62)))
+)
+def test_nested_fields_are_shortened_or_left_out_and_all_others_kept(
+    rows: list[tuple[bytes, bytes, int]],
+) -> None:
+    unknown = b"\xa2\x06\x01x" + b"\x11" + bytes(8) + b"\x15" + bytes(4)  # two have the number of `kvs`
+    whole = RangeResponse(kvs=[{"key": key, "value": value, "lease": id} for key, value, id in rows], count=9)
+    wanted = RangeResponse(kvs=[{"key": key[2:], "lease": id} for key, _, id in rows], count=9)
+    rules = {2: {1: True, 5: False}}
+    assert trimmed(whole.SerializeToString() + unknown, rules, 2) == wanted.SerializeToString() + unknown
+
+
+def test_a_malformed_or_endlessly_nested_message_is_not_trimmed() -> None:
+    rules: dict = {}
+    rules[2], nested = rules, b""
+    for _ in range(1001):
+        nested = delimited(b"\x12", [nested])
+    for message in (b"\x12", b"\x12\x05a", b"\x12\x01\x30", b"\x13", b"\x15abc", nested):
+        with pytest.raises(ValueError, match="message"):
+            trimmed(message, rules, 1)
 
 
 def test_a_leaf_refuses_what_it_cannot_hold() -> None:

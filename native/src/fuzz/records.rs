@@ -1,11 +1,12 @@
 //! Checks the readers of the keys and values that pages hold. This is a part of the target `pages`.
 
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList};
+use pyo3::types::{PyBytes, PyDict, PyList};
 
 use crate::decode::flat_messages;
 use crate::encode::{delimited, delimited_without};
 use crate::numbers::{joined_numbers, split_numbers};
+use crate::trim::trimmed;
 
 const TAG: u8 = 0x12;
 /// The fields of a record. The last one is its value.
@@ -29,6 +30,16 @@ pub fn check(py: Python<'_>, input: &[u8]) {
             assert!(without[0].get_item(last).unwrap().is_empty().unwrap());
         }
     }
+
+    let rules = PyDict::new(py);
+    rules.set_item(1, true).unwrap();
+    rules.set_item(TAG >> 3, &rules).unwrap();
+    rules.set_item(5, false).unwrap();
+    if let Ok(shorter) = trimmed(input, &rules, 1) {
+        assert!(shorter.as_bytes().len() <= input.len());
+        assert!(trimmed(shorter.as_bytes(), &rules, 0).unwrap().eq(&shorter).unwrap());
+    }
+    rules.clear(); // it refers to itself
 
     let numbers = joined_numbers(items(), SHIFT, SEPARATOR);
     if numbers != [0] {

@@ -8,7 +8,9 @@ client does not import protobuf.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from typing import Any
 
+from pyetcd._native import trimmed
 from pyetcd.proto.errors import EMPTY_KEY
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.splice import BYTES, field_bytes, fields
@@ -30,7 +32,9 @@ def add_prefix(prefix: bytes, path: str, request: bytes) -> bytes:
 
 def remove_prefix(prefix: bytes, path: str, response: bytes) -> bytes:
     """Remove `prefix` from the keys of a response. Of a lease's keys, omit those that lack it."""
-    return _RESPONSES[path](prefix, response) if prefix and path in _RESPONSES else response
+    if prefix and path == TIME_TO_LIVE:
+        return _lease_keys(prefix, response)
+    return trimmed(response, _RESPONSES[path], len(prefix)) if prefix and path in _RESPONSES else response
 
 
 def prefixed_span(prefix: bytes, key: bytes, end: bytes) -> tuple[bytes, bytes]:
@@ -93,13 +97,6 @@ def _span(key_field: int, end_field: int = 0) -> _Rewrite:
     return rewrite
 
 
-def _key_value(prefix: bytes, message: bytes) -> bytes:
-    for number, start, at, end in _payloads(message):
-        if number == 1:
-            return message[:start] + field_bytes(1, message[at + len(prefix) : end]) + message[end:]
-    return message
-
-
 def _lease_keys(prefix: bytes, message: bytes) -> bytes:
     keys, rest = _extract(message, 5)
     return rest + b"".join([field_bytes(5, key[len(prefix) :]) for key in keys if key.startswith(prefix)])
@@ -117,15 +114,15 @@ _REQUESTS = {
     WATCH: _within({1: _range}),
 }
 
-_found, _deleted = _within({2: _key_value}), _within({3: _key_value})  # a put's response is like a range's
-_result = _within({1: _found, 2: _found, 3: _deleted, 4: lambda prefix, nested: _results(prefix, nested)})
-_results: _Rewrite = _within({3: _result})
-_RESPONSES = {
-    _KV + "Range": _found,
-    _KV + "RangeStream": _within({1: _found}),
-    _KV + "Put": _found,
-    _KV + "DeleteRange": _deleted,
-    _KV + "Txn": _results,
-    WATCH: _within({11: _within({2: _key_value, 3: _key_value})}),
-    TIME_TO_LIVE: _lease_keys,
+_KEY_VALUE = {1: True}  # these are rules of `trimmed`
+_FOUND, _DELETED = {2: _KEY_VALUE}, {3: _KEY_VALUE}  # a put's response is like a range's
+_RESULTS: dict[int, Any] = {}
+_RESULTS[3] = {1: _FOUND, 2: _FOUND, 3: _DELETED, 4: _RESULTS}
+_RESPONSES: dict[str, dict[int, Any]] = {
+    _KV + "Range": _FOUND,
+    _KV + "RangeStream": {1: _FOUND},
+    _KV + "Put": _FOUND,
+    _KV + "DeleteRange": _DELETED,
+    _KV + "Txn": _RESULTS,
+    WATCH: {11: {2: _KEY_VALUE, 3: _KEY_VALUE}},
 }

@@ -148,18 +148,16 @@ def test_each_watcher_gets_only_the_events_and_fields_that_it_asked_for(unknown:
             Event(type=Event.DELETE, kv={"key": key, "mod_revision": 4}, prev_kv=before),
         ]
 
-    response = WatchResponse(events=events(b"in/", True))
+    response = WatchResponse(header={"revision": 9}, watch_id=7, events=events(b"in/", True))
     response.events[1].MergeFromString(unknown)
-    news = News(response, len(b"in/"))
+    news = News(response, b"in/")
     kinds = {0: (Event.PUT, Event.DELETE), NO_PUTS: (Event.DELETE,), NO_DELETES: (Event.PUT,), 3: ()}
     for previous, filters, first in product((False, True), kinds, range(1, 6)):
         told = WatchResponse.FromString(news.form(previous, filters, first))
         told.DiscardUnknownFields()
-        assert list(told.events) == [
-            event
-            for event in events(b"", previous)
-            if event.type in kinds[filters] and event.kv.mod_revision >= first
-        ]
+        later = [event for event in events(b"", previous) if event.kv.mod_revision >= first]
+        assert told == WatchResponse(events=[event for event in later if event.type in kinds[filters]])
+    assert list(news.changes()) == [(b"k", 2), (b"k", 3), (b"k", 4)]
 
 
 def test_a_refused_watch_does_not_silence_another_on_its_stream() -> None:

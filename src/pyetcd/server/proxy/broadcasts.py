@@ -91,7 +91,7 @@ class Broadcast:
         if response.created and self.responses and not response.canceled:
             self._end_if_restored(response.header)
             return
-        news = News(response, self._ranges.hidden)
+        news = News(response, self._ranges.namespace)
         self._highest_revision = max(self._highest_revision, news.revision)
         if news.created:
             self._cluster_id = response.header.cluster_id
@@ -167,8 +167,7 @@ class BroadcastsByRange:
     ) -> None:
         self.kv = kv
         self._open_line = open_line
-        self._namespace = namespace
-        self.hidden = len(namespace)
+        self.namespace = namespace
         self.seen = seen
         self._broadcasts: dict[tuple[str, Span], list[Broadcast]] = {}
         self._of: dict[Receiver, Broadcast] = {}
@@ -182,7 +181,7 @@ class BroadcastsByRange:
 
     def within(self, span: Span) -> Span:
         """Return the range with the namespace prefix added."""
-        return prefixed_span(self._namespace, *span)
+        return prefixed_span(self.namespace, *span)
 
     def add(
         self, receiver: Receiver, span: Span, token: str, *, is_behind: bool = False, is_slow: bool = False

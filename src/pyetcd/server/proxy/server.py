@@ -231,8 +231,8 @@ class GrpcProxy:
 
     def _seen(self, news: News) -> None:
         if len(self._cache):
-            for event in news.events:
-                self._cache.invalidate(event.kv.key, b"", event.kv.mod_revision)
+            for key, revision in news.changes():
+                self._cache.invalidate(key, b"", revision)
 
     def _serve(self, registry: Registry) -> None:
         """Create the wire's server, the services and their metrics."""

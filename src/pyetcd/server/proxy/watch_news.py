@@ -6,19 +6,19 @@ Most are alike, so the events are encoded once for each combination.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
-from pyetcd._native import delimited, delimited_without
+from pyetcd._native import trimmed
 from pyetcd.proto.kv_pb2 import Event
+from pyetcd.proto.namespace import WATCH, remove_prefix
 from pyetcd.proto.rpc_pb2 import ResponseHeader, WatchCreateRequest, WatchResponse
 from pyetcd.proto.splice import field_bytes, field_varint
 
 NO_PUTS: Final = 1
 NO_DELETES: Final = 2
 NO_WATCH_ID: Final = -1
-_EVENTS_TAG: Final = b"\x5a"  # in a WatchResponse
-_EVENT_TAGS: Final = b"\x08\x12\x1a"  # of `type`, `kv` and `prev_kv`
-_PREV_KV_TAG: Final = 0x1A
+_WITHOUT_PREVIOUS: Final = {WatchResponse.EVENTS_FIELD_NUMBER: {Event.PREV_KV_FIELD_NUMBER: False}}
 
 
 def filters_of(request: WatchCreateRequest) -> int:
@@ -36,8 +36,9 @@ class News:
     """One upstream watch response. `last_revision` is that of its last event, or 0 if it has none."""
 
     __slots__ = (
-        "_events",
         "_forms",
+        "_prefix",
+        "_response",
         "canceled",
         "compact_revision",
         "created",
@@ -48,21 +49,16 @@ class News:
         "revision",
     )
 
-    def __init__(self, response: WatchResponse, hidden: int) -> None:
-        """`hidden` is the length of the namespace prefix, which is removed from every key."""
+    def __init__(self, response: WatchResponse, prefix: bytes) -> None:
+        """Watchers get the keys without the `prefix` of the namespace."""
         self.header = encoded_header(response.header)
         self.revision = response.header.revision
         self.created = response.created
         self.canceled = response.canceled
         self.compact_revision = response.compact_revision
         self.reason = response.cancel_reason
-        self.events: list[Event] = list(response.events)
-        if hidden:
-            for event in self.events:
-                kv = event.kv
-                kv.key = kv.key[hidden:]
-                if event.HasField("prev_kv"):
-                    event.prev_kv.key = kv.key
+        self.events = response.events
+        self._response, self._prefix = response, prefix
         self.last_revision = self.events[-1].kv.mod_revision if self.events else 0
         self._forms: dict[tuple[bool, int, int], bytes] = {}
 
@@ -73,18 +69,24 @@ class News:
             not (self.events or self.created or self.canceled or self.compact_revision) and self.revision > 0
         )
 
+    def changes(self) -> Iterator[tuple[bytes, int]]:
+        """Yield each event's key, as watchers see it, and its revision."""
+        return ((event.kv.key[len(self._prefix) :], event.kv.mod_revision) for event in self.events)
+
     def form(self, previous: bool, filters: int, first_revision: int) -> bytes:
         """Return the encoded events from `first_revision` on that pass the filters. It may be empty."""
         oldest = self.events[0].kv.mod_revision
         key = (previous, filters, max(first_revision, oldest))
         known = self._forms.get(key)
         if known is None:
-            events = self.events
-            if first_revision > oldest:
-                events = [event for event in events if event.kv.mod_revision >= first_revision]
-            if filters:
-                events = [event for event in events if not _is_filtered(event, filters)]
-            known = self._forms[key] = _encoded(events, previous)
+            if filters or first_revision > oldest:
+                later = (event for event in self.events if event.kv.mod_revision >= first_revision)
+                response = WatchResponse(events=[each for each in later if not _is_filtered(each, filters)])
+            else:
+                response = _only_events(self._response)
+            whole = response.SerializeToString()
+            wanted = whole if previous else trimmed(whole, _WITHOUT_PREVIOUS, 0)
+            known = self._forms[key] = remove_prefix(self._prefix, WATCH, wanted)
         return known
 
 
@@ -115,15 +117,11 @@ def _is_filtered(event: Event, filters: int) -> bool:
     return bool(filters & (NO_DELETES if event.type == Event.DELETE else NO_PUTS))
 
 
-def _encoded(events: list[Event], previous: bool) -> bytes:
-    whole = [event.SerializeToString() for event in events]
-    if previous:
-        return delimited(_EVENTS_TAG, whole)
-    stripped = delimited_without(_EVENTS_TAG, whole, _EVENT_TAGS, _PREV_KV_TAG)
-    if stripped is None:  # an event has a field of a newer etcd
-        return delimited(_EVENTS_TAG, [_without_previous(event).SerializeToString() for event in events])
-    return stripped
-
-
-def _without_previous(event: Event) -> Event:
-    return Event(type=event.type, kv=event.kv) if event.HasField("prev_kv") else event
+def _only_events(response: WatchResponse) -> WatchResponse:
+    """Copy a response's events in one call, because a call for each would double the proxy's work."""
+    copy = WatchResponse()
+    copy.CopyFrom(response)
+    for field, _ in copy.ListFields():
+        if field.name != "events":
+            copy.ClearField(field.name)
+    return copy
