@@ -83,6 +83,7 @@ def status_of(pin: Pin) -> SnapshotSummary:
                     alive.discard(_key_of(stored, record))
                 else:
                     alive.add(_key_of(stored, record))
+    alive.discard(b"")  # the record with which a restore raises the revision
     return SnapshotSummary(crc, revision, len(alive), pin.size, _version_of(pin))
 
 
