@@ -358,7 +358,7 @@ _CLUSTERING_FLAGS: Final = (
         ValueKind.DURATION,
         field="discovery.keepalive_timeout_seconds",
         shown="6s",
-        help="Discovery: time allowed for the answer to a ping.",
+        help="Discovery: time allowed for the answer to a ping. Has no effect in pyetcd.",
         in_file=False,
     ),
     Flag(
@@ -519,14 +519,15 @@ _SECURITY_FLAGS: Final = (
         "client-cert-file",
         ValueKind.STRING,
         field="client_tls.client_cert_file",
-        help="Certificate file to use as a client, where --cert-file is for servers only.",
+        help="Certificate file to use as a client, where --cert-file is for servers only. "
+        "Has no effect in pyetcd.",
         in_file=False,
     ),
     Flag(
         "client-key-file",
         ValueKind.STRING,
         field="client_tls.client_key_file",
-        help="Key file to use as a client, where --key-file is for servers only.",
+        help="Key file to use as a client, where --key-file is for servers only. Has no effect in pyetcd.",
         in_file=False,
     ),
     Flag(

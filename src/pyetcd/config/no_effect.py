@@ -23,6 +23,7 @@ FLAGS: Final[dict[str, str]] = {
 
 # Feature gate, and why nothing changes.
 GATES: Final[dict[str, str]] = {
+    "FastLeaseKeepAlive": "no renewal waits for all committed entries",
     "TxnModeWriteWithSharedBuffer": "there is one way to read in a transaction",
 }
 
