@@ -116,7 +116,7 @@ command etcdctl role grant-permission: --from-key --help --prefix -h=help
 command etcdctl role list: --help -h=help
 command etcdctl role revoke-permission: --from-key --help --prefix -h=help
 command etcdctl snapshot: --help -h=help
-command etcdctl snapshot save: --help -h=help
+command etcdctl snapshot save: --consistency --help -h=help
 command etcdctl space: --depth --help --history --limit --separator -h=help
 command etcdctl top: --cluster --depth --help --interval --once --prefixes -h=help
 command etcdctl txn: --help --interactive -h=help -i=interactive

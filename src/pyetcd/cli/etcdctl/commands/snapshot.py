@@ -13,12 +13,15 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import closing, redirect_stdout
+from functools import partial
 
 from pyetcd.base import gotext
 from pyetcd.base.gotext import os_error
 from pyetcd.base.runtime.directories import sync_parent
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
+from pyetcd.cli.etcdctl.commands.kv import serializable
+from pyetcd.cli.etcdctl.commands.snapshot_source import bring_up_to_date
 from pyetcd.cli.etcdctl.commands.streams import messages
 from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.connection.client import Client
@@ -41,7 +44,8 @@ def save(call: Invocation) -> None:
     # A password prompt must not become part of the data.
     with redirect_stdout(sys.stderr if path == "-" else sys.stdout):
         settings = Settings(call)
-    deadline = Deadline(settings.command_timeout if call.flags["command-timeout"].changed else None)
+    seconds = settings.command_timeout if call.flags["command-timeout"].changed else None
+    may_be_old = serializable(call.text("consistency"))
     if path == "-" and sys.stdout.isatty():
         raise Exit(
             BAD_ARGS, "standard output is a terminal: redirect it, or name a file (./- for one called -)"
@@ -53,14 +57,16 @@ def save(call: Invocation) -> None:
         client = Client(settings, logger="client")
     except Exit as unusable:
         raise Exit(INTERRUPTED, unusable.message) from None
+    client.logger = ""  # Go's etcdctl makes no further call that could be logged
+    begin = partial(Deadline, seconds) if may_be_old else partial(bring_up_to_date, client, seconds)
     if path == "-":
         with closing(client):
-            _receive(client, settings.endpoints[0], "/dev/stdout", _write_to_stdout, deadline)
+            _receive(client, settings.endpoints[0], "/dev/stdout", _write_to_stdout, begin())
         return
     part = f"{path}.{os.urandom(4).hex()}.part"
     _remove_at_sigterm(part)
     try:
-        version = _fetch(client, settings.endpoints[0], part, deadline)
+        version = _fetch(client, settings.endpoints[0], part, begin)
         _rename(part, path)
     finally:
         client.close()
@@ -95,8 +101,11 @@ def _write_to_stdout(data: bytes) -> None:
         data = data[written:]
 
 
-def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
-    """Download the database to `part`. Return the server's version, or "" before 3.6. Raises Exit."""
+def _fetch(client: Client, endpoint: str, part: str, begin: Callable[[], Deadline]) -> str:
+    """Download the database to `part`. Return the server's version, or "" before 3.6. Raises Exit.
+
+    `begin` is called once the file exists, and returns the download's deadline.
+    """
     from pyetcd.store.storage.files import OsFiles
     from pyetcd.store.storage.streaming import StreamedFile
 
@@ -107,7 +116,7 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     try:
         notes.info("created temporary db file", {"path": part}, caller=f"{SAVER}:83")
         started = time.monotonic_ns()
-        size, version = _receive(client, endpoint, part, StreamedFile(OsFiles(), fd).write, deadline)
+        size, version = _receive(client, endpoint, part, StreamedFile(OsFiles(), fd).write, begin())
         try:
             os.fsync(fd)
         except OSError as error:

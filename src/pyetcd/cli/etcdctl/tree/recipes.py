@@ -18,7 +18,10 @@ def snapshot_command() -> Command:
 
 Name the member with --endpoints. Without --command-timeout there is no time limit.
 The name - stands for standard output, and ./- for a file of that name.
+
+A member that is cut off from a cluster that still serves is refused, because its data is old.
 """,
+        flags=[text("consistency", "l", "l: all acknowledged writes; s: the member's data, however old")],
     )
     return parent("snapshot", "Make backups of a member", "maintenance", [save])
 
