@@ -60,6 +60,8 @@ nav:
           - The doctor: operations/doctor.md
       - Maintain:
           - Maintaining three machines: operations/second-day.md
+          - Upgrading: operations/upgrade.md
+          - Renewing certificates: operations/certificates.md
           - Clusters: operations/clusters.md
           - The autopilot: operations/autopilot.md
           - Space: operations/space.md

@@ -17,7 +17,7 @@ import pytest
 from tests.docs.console import Console, Step, blocks, steps
 from tests.go_programs import go_program
 from tests.support.missing import need_program
-from tests.support.pages import ON_MACHINES, OPERATIONS, for_one_machine
+from tests.support.pages import OPERATIONS, for_one_machine
 
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent
@@ -83,8 +83,9 @@ def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) 
 def test_pages_show_commands_only_where_they_are_run() -> None:
     for page in PAGES:
         text = page.read_text()
-        for language in NOT_RUN - {"bash"} if page in ON_MACHINES else NOT_RUN:
-            assert not blocks(text, language), f"{name_of(page)} has a block of {language}; console is run"
+        for language in NOT_RUN:
+            where = for_one_machine(page) if language == "bash" else text
+            assert not blocks(where, language), f"{name_of(page)} has a block of {language}; console is run"
         for language in ("", "text"):
             for line, shown in blocks(text, language):
                 assert not any(part.startswith("$ ") for part in shown), f"{name_of(page)}:{line}"

@@ -16,7 +16,16 @@ import pytest
 from release import project, tarball
 
 from tests.packaging.reader import Reader, section
-from tests.support.pages import MACHINES_HEADING, REPLACE, RESTORE, SECOND_DAY, SETUP
+from tests.support.pages import (
+    CERTIFICATES,
+    MACHINES_HEADING,
+    REPLACE,
+    REPLICAS,
+    RESTORE,
+    SECOND_DAY,
+    SETUP,
+    UPGRADE,
+)
 from tests.support.volumes import mounted
 
 VOTERS = ONE, TWO, THREE = "10.0.0.11", "10.0.0.12", "10.0.0.13"
@@ -55,9 +64,9 @@ def owner(reader: Reader) -> Reader:
     return reader
 
 
-def procedure(heading: str) -> str:
-    """A section of the second day, with the releases and the architecture of this test's tarballs."""
-    text = section(SECOND_DAY, heading).replace("0.8.1", NEXT).replace("0.8.0", project.VERSION)
+def procedure(page: Path, heading: str = MACHINES_HEADING) -> str:
+    """A section of a page, with the releases and the architecture of this test's tarballs."""
+    text = section(page, heading).replace("0.8.1", NEXT).replace("0.8.0", project.VERSION)
     return text.replace("amd64", project.ARCHITECTURE)
 
 
@@ -73,12 +82,12 @@ def changed(text: str, old: str, new: str) -> str:
 
 def begin(reader: Reader) -> None:
     reader.come_back()
-    reader.follow(procedure("Before you begin"))
+    reader.follow(procedure(SECOND_DAY, "Before you begin"))
 
 
 def add_replica(reader: Reader) -> None:
     reader.provide(REPLICA)
-    reader.follow(procedure("Add a replica"))
+    reader.follow(procedure(REPLICAS))
 
 
 def members(reader: Reader) -> dict[str, list[str]]:
@@ -152,9 +161,9 @@ def test_a_reader_upgrades_and_goes_back(owner: Reader, tmp_path: Path) -> None:
     pack_next_release(tmp_path / "next", owner.home)
     before = members(owner)
     with owner.writing(*VOTERS, REPLICA):
-        for heading, is_next in ("Upgrade", True), ("Go back", False):
+        for heading, is_next in (MACHINES_HEADING, True), ("Go back", False):
             for _ in range(2):
-                owner.follow(procedure(heading))
+                owner.follow(procedure(UPGRADE, heading))
                 assert runs_next(owner, *VOTERS, REPLICA) == [is_next] * 4
     assert members(owner) == before
 
@@ -173,7 +182,7 @@ def test_a_readers_upgrade_ends_at_a_member_that_does_not_come_back(owner: Reade
         assert starts(owner)[::2] == [first, third]
         assert runs_next(owner, ONE, THREE) == [True, False]
 
-        owner.follow(changed(procedure("Go back"), "$members $replicas", "etcd2 etcd1 etcd3"))
+        owner.follow(changed(procedure(UPGRADE, "Go back"), "$members $replicas", "etcd2 etcd1 etcd3"))
         assert runs_next(owner, *VOTERS) == [False] * 3
 
 
@@ -195,9 +204,9 @@ def test_a_reader_renews_the_certificates_and_the_cas(owner: Reader) -> None:
         started = starts(owner)
         for _ in range(2):
             serials, dates = presented(owner), owner.ask(ends).splitlines()
-            owner.follow(procedure("Renew the certificates"))
+            owner.follow(procedure(CERTIFICATES))
             assert len(set(presented(owner)) - set(serials)) == 10
-            owner.follow(procedure("Renew the CAs"))
+            owner.follow(procedure(CERTIFICATES, "Renew the CAs"))
             renewed = owner.ask(ends)
             assert not set(renewed.splitlines()) & set(dates)
             assert of_each(owner, f"cd /etc/etcd; {ends}") == [renewed] * 4
@@ -207,13 +216,13 @@ def test_a_reader_renews_the_certificates_and_the_cas(owner: Reader) -> None:
 
     owner.ask(EXPIRE)
     owner.type("etcdctl endpoint health", "…", "…expired…", "…")
-    owner.follow(procedure("Renew the certificates"))
+    owner.follow(procedure(CERTIFICATES))
 
 
 def test_a_reader_replaces_a_machine_that_is_alive_and_one_that_is_dead(owner: Reader) -> None:
     add_replica(owner)
     before = members(owner)
-    owner.follow(procedure("Add a replica"))
+    owner.follow(procedure(REPLICAS))
     assert members(owner) == before
     assert before["replica:replica1"][1:] == [f"https://{REPLICA}:2380", "true"]
 
@@ -252,7 +261,7 @@ def test_a_reader_replaces_a_machine_that_is_alive_and_one_that_is_dead(owner: R
     assert owner.ask(f"ETCDCTL_ENDPOINTS=https://{SPARE}:2379 etcdctl get /app/greeting").endswith("hello")
 
     owner.machines[REPLICA].sh(f"systemctl stop etcd; rm -r {DATA}/*")
-    owner.follow(procedure("Add a replica"))
+    owner.follow(procedure(REPLICAS))
     assert members(owner)["replica:replica1"][2] == "true"
 
 

@@ -10,6 +10,8 @@ PAGES = sorted([*ROOT.glob("*.md"), *(page for folder in FOLDERS for page in (RO
 OPERATIONS = ROOT / "docs/operations"
 SETUP, SECOND_DAY = OPERATIONS / "setup.md", OPERATIONS / "second-day.md"
 REPLACE, RESTORE = OPERATIONS / "replace.md", OPERATIONS / "restore.md"
+UPGRADE, CERTIFICATES = OPERATIONS / "upgrade.md", OPERATIONS / "certificates.md"
+REPLICAS = OPERATIONS / "replicas.md"
 FUNCTIONS = ROOT / "examples/cluster.bash"
 # The commands of these pages need several machines, and so do those from this heading on in any other page.
 # tests/packaging/proof_manual.py runs them.
