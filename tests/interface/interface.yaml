@@ -336,7 +336,8 @@ client paths: /config/local/log /debug/events /debug/pprof/ /debug/requests /deb
   /v3/kv/lease/timetolive /v3/kv/put /v3/kv/range /v3/kv/txn /v3/lease/grant /v3/lease/keepalive /v3/lease/leases
   /v3/lease/revoke /v3/lease/timetolive /v3/lock/lock /v3/lock/unlock /v3/maintenance/alarm /v3/maintenance/defragment
   /v3/maintenance/downgrade /v3/maintenance/hash /v3/maintenance/hashkv /v3/maintenance/snapshot /v3/maintenance/status
-  /v3/maintenance/transfer-leadership /v3/watch /version
+  /v3/maintenance/transfer-leadership /v3/watch /version /debug/pprof/goroutine /debug/pprof/heap
+  /debug/pprof/profile?seconds=1
 
 peer paths: /downgrade/enabled /leases /leases/internal /members /members/hashkv /members/promote/ /pyetcd/autopilot/
   /pyetcd/compaction /pyetcd/compare /pyetcd/defrag /pyetcd/fitness /pyetcd/hashkv /pyetcd/leases /pyetcd/links
@@ -512,6 +513,8 @@ metric pyetcd_archive_next_base_timestamp_seconds: gauge
 metric pyetcd_archive_pending_bytes: gauge
 metric pyetcd_archive_revision: gauge
 metric pyetcd_autopilot_actions_total: counter {action}
+metric pyetcd_certificate_expiry_timestamp_seconds: gauge {of}
+metric pyetcd_certificate_lifetime_seconds: gauge {of}
 metric pyetcd_commit_stall_seconds: gauge
 metric pyetcd_connection_info: gauge {address} {read_prefix} {user} {watch_prefix} {write_prefix}
 metric pyetcd_connection_queued_write_bytes: gauge {address}
@@ -675,13 +678,18 @@ python pyetcd.explore: Conflict ExportReport(count=,size=,warnings=) Monitor(cli
   search(client,text,prefix=,*,in_values=,start=) space(client,prefix=,*,separator=,depth=,most=,history=)
   with_expired(plan) write(client,changes,*,allow_kubernetes=) write_revert(client,plan)
 python pyetcd.explore:Conflict: current original
+python pyetcd.explore.keys:Page: entries next
+python pyetcd.explore.keys:Entry: key mod_revision
+python pyetcd.explore.past:Revision: change
+python pyetcd.explore.files.importing:Imported: warnings
 python pyetcd.embed: Member(data_dir,**flags) StartFailed together(*members,timeout_seconds=)
 python pyetcd.embed:Member: async_client(**options) client(**options) client_url endpoint failure running
-  start(timeout_seconds=) stop(timeout_seconds=)
+  start(timeout_seconds=) stop(timeout_seconds=) __enter__() async:__aenter__()
 python pyetcd.testing: Cluster Server(data_dir,**flags) cluster(directory,size=,**flags)
 python pyetcd.testing:Server: advance(seconds) async_client(**options) client(**options) compact(revision=,**options)
   kill() restart() start(timeout_seconds=) stop(timeout_seconds=) client_url data_dir endpoint launch() log() name
-  peer_url pid running wait_ready(timeout_seconds=)
+  peer_url pid running wait_ready(timeout_seconds=) __enter__()
 python pyetcd.testing:Cluster: advance(seconds) async_client(**options) client(**options) compact(revision=,**options)
   kill() restart() start(timeout_seconds=) stop() endpoints followers() heal() leader(timeout_seconds=) partition(*side)
+  __getitem__(index)
 python pytest_pyetcd: etcd etcd_client etcd_cluster etcd_cluster_session etcd_factory etcd_session

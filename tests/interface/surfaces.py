@@ -23,11 +23,14 @@ from pyetcd.cli.etcdctl import tree as etcdctl_tree
 from pyetcd.cli.etcdutl import tree as etcdutl_tree
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.server.api.routes import PATHS, TABLE, Port
+from pyetcd.server.port.tls.expiry import Expiry
 from tests.chart.helm import CHART
 
 Facts = Iterator[tuple[str, str]]
 JSON_PATHS = ("/health", "/health?verbose", "/version", "/pyetcd/autopilot/actions")
+PROFILES = ("goroutine", "heap", "profile?seconds=1")
 
 
 def facts(scope: str, items: Iterable[str]) -> Facts:
@@ -97,12 +100,14 @@ def served(directory: str) -> Facts:
     settings = {"autopilot": True, "metrics": "extensive", "enable_pprof": True, "log_level": "debug"}
     paths = [("peer" if each.ports is Port.PEER else "client", each.path) for each in PATHS]
     paths += [("client", f"/v3/{path}") for rpc in TABLE for path in rpc.json_paths]
+    paths += [("client", f"/debug/pprof/{name}") for name in PROFILES]
     with (
         mock.patch.object(metrics.Registry, "add", autospec=True, side_effect=metrics.Registry.add) as add,
         embed.Member(f"{directory}/data", archive=f"{directory}/archive", **settings) as member,
     ):
         for port, path in paths:
             yield from route(member.peer_url if port == "peer" else member.endpoint, port, path)
+        Expiry(ServerConfig(), {}, {}, float).export(metrics.Registry())  # as a member with TLS does
     for call in add.call_args_list:
         family = call.args[1]
         labels = getattr(family, "labels", None) or getattr(family, "_labels", ())
