@@ -2,41 +2,68 @@
 
 import json
 
+import pytest
+
+import pyetcd
 from tests.clusters.programs import GO, OURS
 from tests.clusters.proxies import State
 from tests.server.archive.archive_tools import tool
 
+WARNING = "no quorum confirms"
 
-def test_a_member_that_is_cut_off_is_refused_only_while_another_serves(start, tmp_path):
-    def save(member, *flags, code=0):
-        return tool(
-            "etcdctl",
-            f"--endpoints=127.0.0.1:{member.port}",
-            "snapshot",
-            "save",
-            str(path),
-            *flags,
-            code=code,
-        )
 
-    def saved_keys():
-        return json.loads(tool("etcdutl", "snapshot", "status", str(path), "-w", "json"))["totalKey"]
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "backup.db"
 
-    cluster, path = start([OURS, GO, OURS], 3, proxied=True), tmp_path / "backup.db"
-    cut_off, *others = cluster.members
-    cluster.move_leader(others[1])
-    others[1].client.put(b"old", b"")
+
+def words(member, path):
+    return f"--endpoints=127.0.0.1:{member.port}", "snapshot", "save", str(path)
+
+
+def keys_in(path):
+    return json.loads(tool("etcdutl", "snapshot", "status", path, "-w", "json"))["totalKey"]
+
+
+def test_a_member_that_is_cut_off_is_refused_only_while_another_serves(start, path):
+    cluster = start([OURS, GO, OURS], 3, proxied=True)
+    cut_off, go, leader = cluster.members
+    cluster.move_leader(leader)
+    leader.client.put(b"old", b"")
     cluster.same_hashes()
     cluster.isolate(cut_off, State.STALLED)
-    others[1].client.put(b"new", b"")
+    leader.client.put(b"new", b"")
 
-    assert "no quorum" not in save(others[0])
-    assert saved_keys() == 2
-    assert f"take it from http://127.0.0.1:{others[0].port}," in save(cut_off, code=5)
-    assert saved_keys() == 2
-    save(cut_off, "--consistency=s")
-    assert saved_keys() == 1
+    assert WARNING not in tool("etcdctl", *words(go, path))
+    assert keys_in(path) == 2
+    assert f"take it from http://127.0.0.1:{go.port}," in tool("etcdctl", *words(cut_off, path), code=5)
+    assert keys_in(path) == 2
+    tool("etcdctl", *words(cut_off, path), "--consistency=s")
+    assert keys_in(path) == 1
 
-    others[0].kill()
-    assert "no quorum" in save(others[1], "--command-timeout=3s")
-    assert saved_keys() == 2
+    go.kill()
+    assert WARNING in tool("etcdctl", *words(leader, path), "--command-timeout=3s")
+    assert keys_in(path) == 2
+
+
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_the_others_need_no_secret_to_show_whether_they_serve(start, path, kind):
+    cluster = start([OURS, kind, kind], 3, proxied=True)
+    cut_off, follower, leader = cluster.members
+    cluster.move_leader(leader)
+    for command in ("user add root:pw", "user grant-role root root", "auth enable"):
+        tool("etcdctl", f"--endpoints=127.0.0.1:{cut_off.port}", *command.split())
+    with pyetcd.connect(f"127.0.0.1:{cut_off.port}", user="root", password="pw") as client:
+        token = client.auth.token()
+        client.get("key")
+    cluster.isolate(cut_off, State.STALLED)
+    saving = "etcdctl", *words(cut_off, path), "--command-timeout=3s"
+
+    assert "is cut off or lags" in tool(*saving, code=5, ETCDCTL_AUTH_JWT_TOKEN=token)
+    cluster.isolate(follower, State.STALLED)
+    assert WARNING in tool(*saving, ETCDCTL_AUTH_JWT_TOKEN=token)
+
+
+def test_a_learner_cannot_confirm_its_snapshot(start, path):
+    learner = start([OURS], 1).add(OURS, learner=True)
+    assert WARNING in tool("etcdctl", *words(learner, path))

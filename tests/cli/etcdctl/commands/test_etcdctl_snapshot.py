@@ -44,6 +44,8 @@ class Backups(grpc.GenericRpcHandler):
         self.pauses: list[threading.Event] = []  # a call takes one, and waits for it after its first blob
 
     def service(self, call: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
+        if call.method.endswith("/Range"):
+            return grpc.unary_unary_rpc_method_handler(lambda request, context: b"")
         if not call.method.endswith("/Snapshot"):
             return None
 

@@ -8,83 +8,74 @@ from __future__ import annotations
 
 from contextlib import closing
 from copy import copy
+from itertools import compress
 
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.connection.client import Client
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import INTERRUPTED, Exit
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto import lite
-from pyetcd.proto.retries import DEADLINE_EXCEEDED, UNAVAILABLE
+from pyetcd.proto import errors, lite
 
 READ_SECONDS = 5.0  # after a disaster, a longer --command-timeout would only be waited out
+MEMBER_LIST, RANGE = "/etcdserverpb.Cluster/MemberList", "/etcdserverpb.KV/Range"
+# A member checks a read's permission only once it is up to date.
+CHECKED_LAST = (errors.USER_EMPTY.message, errors.PERMISSION_DENIED.message)
 
 
 def bring_up_to_date(client: Client, seconds: float | None) -> Deadline:
     """Let the member catch up, and return the deadline for its snapshot. Raise Exit if it is left behind.
 
-    The wait for a quorum does not count against `seconds`. Other errors are left to the snapshot's own call.
+    The wait for the member counts against `seconds`, but not that for a quorum.
     """
     deadline = Deadline(seconds)
-    request = lite.Message("etcdserverpb.MemberListRequest")
+    request, answer_type = lite.Message("etcdserverpb.MemberListRequest"), "etcdserverpb.MemberListResponse"
     try:
-        listed = client.call(
-            "/etcdserverpb.Cluster/MemberList",
-            request,
-            "etcdserverpb.MemberListResponse",
-            deadline,
-            reads=True,
-        )
+        listed = client.call(MEMBER_LIST, request, answer_type, deadline, reads=True)
     except CallError:
-        return deadline
-    header = listed.child("header")
-    others = [each for each in listed.children("members") if each.number("ID") != header.number("member_id")]
-    if not others:
-        return deadline
-    try:
-        _read(client)
-    except CallError as error:
-        if error.code in (UNAVAILABLE, DEADLINE_EXCEEDED):
-            urls = [url for each in others for url in each.texts("clientURLs")]
-            _refuse_if_one_serves(client, urls, header.number("cluster_id"))
-            fields: dict[str, str | int] = {"error": str(error)}
-            notes.warn(
-                "no quorum confirms that the snapshot has all writes",
-                fields,
-                caller="snapshot/v3_snapshot.go:96",
+        if deadline.passed():
+            return deadline
+        listed = lite.Message(answer_type)  # a learner lists no members
+    if why := _doubt(client):
+        serving = _serving_url(client.settings, listed)
+        if not serving:
+            message = "no quorum confirms that the snapshot has all writes"
+            notes.warn(message, {"error": why}, caller="snapshot/v3_snapshot.go:96")
+        elif _doubt(client):  # the quorum may have returned meanwhile
+            raise Exit(
+                INTERRUPTED,
+                f"{client.settings.endpoints[0]} is cut off or lags, so its snapshot may lack writes: "
+                f"take it from {serving}, or pass --consistency=s to save the old data",
             )
     return Deadline(seconds)
 
 
-def _refuse_if_one_serves(client: Client, urls: list[str], cluster_id: int) -> None:
+def _serving_url(settings: Settings, listed: lite.Message) -> str:
+    """Return the client URL of another member that is up to date, or an empty string."""
     from concurrent.futures import ThreadPoolExecutor
 
-    # The user has not named these endpoints, so they get no secret. A login needs a quorum anyway.
-    anonymous = copy(client.settings)
-    anonymous.password = anonymous.token = ""
+    header, anonymous = listed.child("header"), copy(settings)
+    anonymous.password = anonymous.token = ""  # the user has not named these URLs, so they get no secret
 
     def serves(url: str) -> bool:
-        try:
-            with closing(Client(anonymous, [url], logger="")) as other:
-                return _read(other) == cluster_id
-        except CallError, Exit:
-            return False
+        with closing(Client(anonymous, [url], logger="")) as other:
+            return not _doubt(other, header.number("cluster_id"))
 
+    others = [each for each in listed.children("members") if each.number("ID") != header.number("member_id")]
+    urls = [url for each in others for url in each.texts("clientURLs")]
     with ThreadPoolExecutor() as pool:
-        serving = [url for url, is_serving in zip(urls, pool.map(serves, urls), strict=True) if is_serving]
-    if serving:
-        raise Exit(
-            INTERRUPTED,
-            f"{client.settings.endpoints[0]} is cut off or lags, so its snapshot may lack writes: "
-            f"take it from {serving[0]}, or pass --consistency=s to save the old data",
-        )
+        return next(compress(urls, pool.map(serves, urls)), "")
 
 
-def _read(client: Client) -> int:
-    """Make a linearizable read, and return the cluster's ID. Raises CallError."""
+def _doubt(client: Client, cluster_id: int = 0) -> str:
+    """Make a linearizable read. Return why the member may not be up to date, or an empty string."""
     request = lite.Message("etcdserverpb.RangeRequest", key=b"\0")
     deadline = Deadline(min(client.settings.command_timeout, READ_SECONDS))
-    answer = client.call(
-        "/etcdserverpb.KV/Range", request, "etcdserverpb.RangeResponse", deadline, reads=True
+    try:
+        answer = client.call(RANGE, request, "etcdserverpb.RangeResponse", deadline, reads=True)
+    except (CallError, Exit) as error:
+        return "" if error.message in CHECKED_LAST else error.message
+    return (
+        "" if cluster_id in (0, answer.child("header").number("cluster_id")) else "it is in another cluster"
     )
-    return answer.child("header").number("cluster_id")
