@@ -18,8 +18,9 @@ CPUS = 8
 # The formula of docs/limits.md, for a budget of a quarter of the limit and 300 connections.
 LIMIT_MIB, BUDGET_MIB = 652, 163
 LOAD_MIB = 1024
-# Emulation is slow. A write's timeout follows from that of an election.
-ELECTION_MILLISECONDS, GUARD_SECONDS = 30_000, 600
+# Emulation can hold a loop up for most of a minute. A write's timeout follows from that of an election.
+TIMEOUTS = {"election_timeout": 50_000, "raft_read_timeout": "120s", "raft_write_timeout": "120s"}
+GUARD_SECONDS = 600
 
 
 def logged(member: Member, field: str) -> list[object]:
@@ -60,7 +61,7 @@ def test_a_member_fits_itself_to_its_group(of_pod, of_container, view, budgets, 
 @pytest.mark.clusters
 @pytest.mark.parametrize(("seed", "role"), [(23, "put-burst"), (16, "list-burst")])
 def test_three_members_serve_a_crowd_within_their_limits(seed, role, tmp_path):
-    cluster = Cluster(tmp_path, [OURS] * 3, election_timeout=ELECTION_MILLISECONDS)
+    cluster = Cluster(tmp_path, [OURS] * 3, **TIMEOUTS)
     groups = {member: make_group({"memory.max": LIMIT_MIB * MIB}) for member in cluster.members}
     for member, group in groups.items():
         member.before = [*entering(group), *IN_NAMESPACE]
