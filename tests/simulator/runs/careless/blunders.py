@@ -13,6 +13,8 @@ from itertools import permutations
 from pathlib import Path
 
 from pyetcd.member.health.lost_files import RESTORE_SECONDS
+from pyetcd.store.cluster.identity import read_identity
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.faults.damage import spoil_a_value
 from tests.simulator.runs.careless.estate import Estate
 from tests.simulator.runs.careless.mending import ADDITIONS_MAX, HEALING_SECONDS, SETTLING_SECONDS
@@ -204,7 +206,9 @@ class Blunders:
         )
         await self._pause(0.1, 10)
         if cluster_id_of(home.wanted, home.token) == home.cluster_id:  # or they are strangers, as in etcd
-            if self._maybe(0.4):
+            # A second force is refused while the peers have a leader, and says to start without the flag.
+            owner = read_identity(OsFiles(), survivor.place)
+            if self._maybe(0.4) and not (owner and owner.was_forced):
                 home = await steps.force(home, survivor)
                 for site in wiped:
                     site.is_enabled = False  # a removed member serves for a moment at each start
