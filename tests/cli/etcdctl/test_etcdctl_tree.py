@@ -72,7 +72,10 @@ def test_a_commands_help_names_the_same(both: Both, path: tuple[str, ...]) -> No
     if "\nExamples:\n" in text:  # ours are in the description, where there are any
         before, _, behind = text.partition("\nExamples:\n")
         text = before + behind[behind.index("\n\n") + 1 :]
-    assert ours(help_of(command)) == shape(text)
+    own = ours(help_of(command))
+    if path == ("snapshot", "save"):  # the flag is ours here, unlike that of `get`
+        own.remove('      --consistency string (default "l")')
+    assert own == shape(text)
 
 
 def test_the_same_commands_can_be_shortened_to_the_same_prefixes(both: Both) -> None:
