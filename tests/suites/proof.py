@@ -51,7 +51,11 @@ DEFECTS = (
     ),
     Planted(
         "dropped-events",  # watchers miss every third revision
-        Change("store/mvcc/watch/group.py", "if groups:\n", "if groups and change.revision % 3:\n"),
+        Change(  # `robustness` ends with a put of this key, and would wait for its event for ever
+            "store/mvcc/watch/group.py",
+            "if groups:\n",
+            "if groups and (change.revision % 3 or change.key == b'tombstone'):\n",
+        ),
         {
             Case(ETCD, "common", "TestWatch/NoTLS"): "failed to get key-values from watch",
             Case(ETCD, "robustness", "TestRobustnessRegression/Issue19179"): "broke Reliable",
