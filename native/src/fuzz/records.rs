@@ -37,7 +37,7 @@ pub fn check(py: Python<'_>, input: &[u8]) {
     rules.set_item(5, false).unwrap();
     if let Ok(shorter) = trimmed(input, &rules, 1) {
         assert!(shorter.as_bytes().len() <= input.len());
-        assert!(trimmed(shorter.as_bytes(), &rules, 0).unwrap().eq(&shorter).unwrap());
+        assert_eq!(trimmed(shorter.as_bytes(), &rules, 0).unwrap().as_bytes(), shorter.as_bytes());
     }
     rules.clear(); // it refers to itself
 
