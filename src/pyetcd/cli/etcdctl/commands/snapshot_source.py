@@ -6,7 +6,7 @@ needs this member's data. So the backup is refused only if another member still 
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import closing, suppress
 from copy import copy
 from itertools import compress
 
@@ -59,8 +59,9 @@ def _serving_url(settings: Settings, listed: lite.Message) -> str:
     anonymous.password = anonymous.token = ""  # the user has not named these URLs, so they get no secret
 
     def serves(url: str) -> bool:
-        with closing(Client(anonymous, [url], logger="")) as other:
+        with suppress(Exit), closing(Client(anonymous, [url], logger="")) as other:
             return not _doubt(other, header.number("cluster_id"))
+        return False  # the URL cannot be dialled with these settings
 
     others = [each for each in listed.children("members") if each.number("ID") != header.number("member_id")]
     urls = [url for each in others for url in each.texts("clientURLs")]
@@ -74,7 +75,7 @@ def _doubt(client: Client, cluster_id: int = 0) -> str:
     deadline = Deadline(min(client.settings.command_timeout, READ_SECONDS))
     try:
         answer = client.call(RANGE, request, "etcdserverpb.RangeResponse", deadline, reads=True)
-    except (CallError, Exit) as error:
+    except CallError as error:
         return "" if error.message in CHECKED_LAST else error.message
     return (
         "" if cluster_id in (0, answer.child("header").number("cluster_id")) else "it is in another cluster"
