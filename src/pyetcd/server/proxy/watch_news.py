@@ -118,7 +118,7 @@ def _is_filtered(event: Event, filters: int) -> bool:
 
 
 def _only_events(response: WatchResponse) -> WatchResponse:
-    """Copy a response's events in one call, because a call for each would double the proxy's work."""
+    """Copy a response's events, without making a Python object of each."""
     copy = WatchResponse()
     copy.CopyFrom(response)
     for field, _ in copy.ListFields():
