@@ -197,5 +197,5 @@ def test_the_tarballs_readme_links_to_no_file_that_it_lacks() -> None:
     readme = tarball.readme()
     assert [to for to in re.findall(r"\]\((.*?)\)", readme) if not to.startswith(("#", "https://"))] == []
     pages = re.findall(r"`(docs/.*?)` in the sources", readme)
-    assert "docs/migrating.md" in pages
+    assert "docs/operations/upgrade.md" in pages
     assert [page for page in pages if not (project.ROOT / page).exists()] == []
