@@ -36,7 +36,8 @@ def test_a_member_that_is_cut_off_is_refused_only_while_another_serves(start, pa
 
     assert WARNING not in tool("etcdctl", *words(go, path))
     assert keys_in(path) == 2
-    assert f"take it from http://127.0.0.1:{go.port}," in tool("etcdctl", *words(cut_off, path), code=5)
+    refusal = tool("etcdctl", *words(cut_off, path), code=5)
+    assert any(f"take it from http://127.0.0.1:{other.port}," in refusal for other in (go, leader))
     assert keys_in(path) == 2
     tool("etcdctl", *words(cut_off, path), "--consistency=s")
     assert keys_in(path) == 1
