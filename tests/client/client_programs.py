@@ -217,24 +217,35 @@ def a_signal_handler_ends_each_wait(endpoint):
 
 def alarms_leave_nothing(endpoint):
     def use(kind, key):
-        if kind == "lease":
-            with client.lease(LONG) as lease:
-                client.put(key, "", lease=lease)
-        elif kind == "registration":
-            with client.register(key, "", ttl=LONG):
-                pass
-        elif kind == "mirror":
-            with client.mirror(key, on_change=bool):
-                pass
-        else:
+        if kind in locks:
             with kind:
-                pass
+                return
+        resource, has_entered = kind(key), False
+        try:
+            with resource:
+                has_entered = True
+                if isinstance(resource, pyetcd.Lease):
+                    client.put(key, "", lease=resource)
+        except KeyboardInterrupt as error:
+            # The manual's gap: it came between the client's calls, before the block had begun.
+            if not has_entered and error.__traceback__.tb_next is None:
+                resource.__exit__(None, None, None)
+            raise
+
+    def lease(_):
+        return client.lease(LONG)
+
+    def registration(key):
+        return client.register(key, "", ttl=LONG)
+
+    def mirror(key):
+        return client.mirror(key, on_change=bool)
 
     client = pyetcd.connect(endpoint, timeout=60)
     signal.signal(signal.SIGALRM, signal.default_int_handler)
     sys.unraisablehook = lambda _: None  # an alarm may ring in a finalizer
     locks = client.lock("lock", ttl=LONG, timeout=60), client.semaphore("pool", 1, ttl=LONG, timeout=60)
-    for kind in (*locks, "lease", "registration", "mirror"):
+    for kind in (*locks, lease, registration, mirror):
         use(kind, "imports")
         seconds, errors = 0.005, []
         while len(errors) < 200:
