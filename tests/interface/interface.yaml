@@ -2,7 +2,7 @@
 # CHANGELOG.md. A Python name belongs here only if the manual shows it.
 #
 # `-w=write-out` is a flag's short form, and `{to}` a metric's label. In a signature, `=` marks a default, and
-# `**options:a|b` names the keywords.
+# `**options:a|b` names the keywords. What the product cannot list stands under the test that uses it.
 
 command etcd: --advertise-client-urls --archive --archive-base-interval --archive-from --archive-interval
   --archive-key-file --archive-max-pending-bytes --archive-retention --audit-log-path --audit-log-rotation-config-json
@@ -342,6 +342,12 @@ client paths: /config/local/log /debug/events /debug/pprof/ /debug/requests /deb
 peer paths: /downgrade/enabled /leases /leases/internal /members /members/hashkv /members/promote/ /pyetcd/autopilot/
   /pyetcd/compaction /pyetcd/compare /pyetcd/defrag /pyetcd/fitness /pyetcd/hashkv /pyetcd/leases /pyetcd/links
   /pyetcd/release /pyetcd/survey /raft /raft/bound /raft/probing /raft/snapshot /raft/stream/ /version
+
+health services: pyetcd.Linearizable
+
+used in tests/server/api/plain_http/test_http.py: ?exclude= ?serializable=true /readyz?verbose
+used in tests/server/proxy/test_grpc_proxy.py: /proxy/health /proxy/metrics
+used in tests/testing/test_pytest_fixtures.py: etcd_scope=
 
 fields of /health: .health .reason
 fields of /health?verbose: .archive .archive.archived_until .archive.base_pending .archive.behind_revisions
@@ -693,3 +699,5 @@ python pyetcd.testing:Cluster: advance(seconds) async_client(**options) client(*
   kill() restart() start(timeout_seconds=) stop() endpoints followers() heal() leader(timeout_seconds=) partition(*side)
   __getitem__(index)
 python pytest_pyetcd: etcd etcd_client etcd_cluster etcd_cluster_session etcd_factory etcd_session
+python pyetcd.client.aio.observer:AsyncObserver: async:aclose()
+python pyetcd.client.blocking.observer:Observer: close()

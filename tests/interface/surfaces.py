@@ -24,6 +24,7 @@ from pyetcd.cli.etcdutl import tree as etcdutl_tree
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.proto.retries import LINEARIZABLE
 from pyetcd.server.api.routes import PATHS, TABLE, Port
 from pyetcd.server.port.tls.expiry import Expiry
 from tests.chart.helm import CHART
@@ -62,6 +63,7 @@ def command_flags(command: Command) -> Facts:
 
 def rpcs() -> Facts:
     """Yield the services and their messages, which the JSON gateway shares."""
+    yield "health services", LINEARIZABLE
     for name in ("auth", "election", "health", "kv", "lock", "rpc"):
         file = import_module(f"pyetcd.proto.{name}_pb2").DESCRIPTOR
         for service in file.services_by_name.values():
