@@ -648,8 +648,7 @@ _SECURITY_FLAGS: Final = (
         "cors",
         ValueKind.ORIGINS,
         field="cors",
-        shown="*",
-        help="Origins that browsers may call from, comma-separated (* or empty: all).",
+        help="Origins of the web pages that may call, with their ports, comma-separated (*: all).",
     ),
     Flag(
         "host-whitelist",

@@ -203,7 +203,7 @@ class ServerConfig:
     enable_grpc_gateway: bool = True
     enable_pprof: bool = False
     metrics: str = "basic"
-    cors: tuple[str, ...] = ("*",)
+    cors: tuple[str, ...] = ()  # programs then get the headers of `*`, and web pages are refused
     host_whitelist: tuple[str, ...] = ("*",)
     socket_reuse_port: bool = False
     socket_reuse_address: bool = False

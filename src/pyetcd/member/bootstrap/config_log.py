@@ -109,7 +109,7 @@ def start_fields(
         "listen-client-urls": _texts(config.listen_client_urls),
         "listen-metrics-urls": _texts(config.listen_metrics_urls),
         "local-address": "",
-        "cors": list(config.cors),
+        "cors": list(config.cors) or ["*"],
         "host-whitelist": list(config.host_whitelist),
         "initial-cluster": cluster,
         "initial-cluster-state": config.initial_cluster_state,

@@ -36,8 +36,9 @@ from pyetcd.server.api.local_client import LocalClient
 from pyetcd.server.api.locks.election import Election
 from pyetcd.server.api.locks.lock import Lock
 from pyetcd.server.api.locks.lock_keys import LockKeys
+from pyetcd.server.api.plain_http.access import AllowedHosts
 from pyetcd.server.api.plain_http.health import HealthChecks
-from pyetcd.server.api.plain_http.paths import AllowedHosts, ClientPaths, HttpRoutes
+from pyetcd.server.api.plain_http.paths import ClientPaths, HttpRoutes
 from pyetcd.server.api.plain_http.variables import variables
 from pyetcd.server.api.reviews import Reviews
 from pyetcd.server.api.rpcs import METHODS, STREAMS, UNARY, check_handlers

@@ -15,8 +15,9 @@ from pyetcd.base import logs
 from pyetcd.base.metrics import Counter, Registry
 from pyetcd.proto.errors import EtcdError
 from pyetcd.server.api.plain_http import paths as http
+from pyetcd.server.api.plain_http.access import AllowedHosts
 from pyetcd.server.api.plain_http.health import HealthChecks
-from pyetcd.server.api.plain_http.paths import AllowedHosts, ClientPaths, HttpRoutes
+from pyetcd.server.api.plain_http.paths import ClientPaths, HttpRoutes
 from pyetcd.server.port.failures import Failures
 from pyetcd.server.port.metrics import Scrapes
 from tests.support.metrics import exposed
@@ -355,6 +356,32 @@ def test_only_listed_origins_get_cors_headers() -> None:
     port = Port(access=AllowedHosts(cors=frozenset(("http://a:1",))))
     assert ("Access-Control-Allow-Origin", "http://a:1") in port.ask("/version", origin="http://a:1")[1]
     assert port.ask("/version", origin="http://b:1")[1] == [("Content-Type", "application/json")]
+
+
+BROWSER = {"user_agent": "Mozilla/5.0 (X11; Linux x86_64)"}
+WEBSOCKET = {"connection": "Upgrade", "upgrade": "websocket"}
+
+
+@pytest.mark.parametrize(
+    ("cors", "headers", "status"),
+    [
+        ("", {"origin": "https://a", **BROWSER}, 403),
+        ("", {"origin": "http://member:2379", **BROWSER, **WEBSOCKET}, 403),
+        ("", {"origin": "http://member:2379", "user_agent": "chosen by a rebound page"}, 403),
+        ("", {"origin": "null", "user_agent": "chosen by a rebound page"}, 403),
+        ("", BROWSER, 200),  # the address bar, or PowerShell
+        ("", {"origin": "https://a", "user_agent": "curl/8"}, 200),
+        ("", {"origin": "http://member:2379", **WEBSOCKET}, 200),  # as libraries of websockets send it
+        ("*", {"origin": "https://a", **BROWSER}, 200),
+        ("https://a:443", {"origin": "https://a", **BROWSER}, 200),
+        ("http://a:80", {"origin": "http://a", **BROWSER}, 200),
+        ("http://a:80", {"origin": "http://a:8080", **BROWSER}, 403),
+        ("https://a:80", {"origin": "https://a", **BROWSER}, 403),
+    ],
+)
+def test_a_web_page_needs_its_origin_listed(cors: str, headers: dict[str, str], status: int) -> None:
+    port = Port(access=AllowedHosts(cors=frozenset(cors.split())))
+    assert port.ask("/version", host="member:2379", **headers)[0] == status
 
 
 @pytest.mark.parametrize(

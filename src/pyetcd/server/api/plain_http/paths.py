@@ -1,9 +1,9 @@
 """Serves plain HTTP on the client port: version, health, metrics and variables. `/v3/` goes to the gateway.
 
 Paths, texts, headers and codes follow etcd 3.7.5 (etcdhttp and its access control). Every response on a
-client port carries the configured CORS headers, and every path answers `OPTIONS`. A plaintext request for a
-host that is not on the whitelist is refused (CVE-2018-5702). A metrics-only listener has fewer paths and no
-access control. `routes.py` says which paths each port has, and who may use them.
+client port carries the configured CORS headers, and every path answers `OPTIONS`. `access.py` says which web
+pages and host names are refused. A metrics-only listener has fewer paths and no access control. `routes.py`
+says which paths each port has, and who may use them.
 
 Health checks, scrapes and profiles run in a bounded number of tasks. Other requests are answered at once.
 """
@@ -35,6 +35,7 @@ from pyetcd.server.api.interceptors.permissions import (
     require,
 )
 from pyetcd.server.api.plain_http import log_level as http_log_level
+from pyetcd.server.api.plain_http.access import AllowedHosts, is_from_a_page, wrong_host, wrong_origin
 from pyetcd.server.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.server.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS, Need
 from pyetcd.server.port.failures import Failures
@@ -71,30 +72,6 @@ EMPTY: Final = Reply(200, (), b"")
 BAD_TARGET: Final = Reply(400, (), b"")
 
 _log = logs.get("etcdhttp")
-
-
-class AllowedHosts(NamedTuple):
-    """The allowed browser origins and plaintext host names. `*` or an empty set allows all."""
-
-    cors: frozenset[str] = frozenset(("*",))
-    host_whitelist: frozenset[str] = frozenset(("*",))
-
-    def origin_headers(self, origin: str) -> Headers:
-        """The CORS headers for a request of this origin, none when it is not allowed."""
-        if "*" in self.cors or not self.cors:
-            allowed = "*"
-        elif origin in self.cors:
-            allowed = origin
-        else:
-            return ()
-        return (
-            ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
-            ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"),
-            ("Access-Control-Allow-Origin", allowed),
-        )
-
-    def host_allowed(self, host: str) -> bool:
-        return not self.host_whitelist or "*" in self.host_whitelist or host in self.host_whitelist
 
 
 class ClientPaths(NamedTuple):
@@ -147,15 +124,20 @@ class HttpRoutes:
             return
         headers: Headers = ()
         if (client := self._client) is not None:
-            host = _hostname(meta.authority or header(request, "host"))
+            authority, origin = meta.authority or header(request, "host"), header(request, "origin")
+            host = _hostname(authority)
             if not meta.is_secure and not client.access.host_allowed(host):
                 _log.warn("rejecting HTTP request to prevent DNS rebinding attacks", {"host": host})
-                self._send(call, Reply.error(421, _wrong_host(host)), ())
+                self._send(call, Reply.error(421, wrong_host(host)), ())
+                return
+            if is_from_a_page(request, authority) and not client.access.origin_allowed(origin):
+                _log.warn("refused a web page whose origin is not in --cors", {"origin": origin[:200]})
+                self._send(call, Reply.error(403, wrong_origin(origin)), ())
                 return
             if client.ignores_names() and self._is_nameless_call(request, meta):
                 self._send(call, Reply.error(400, NAME_IGNORED), ())
                 return
-            headers = client.access.origin_headers(header(request, "origin"))
+            headers = client.access.origin_headers(origin)
             if request.method == "OPTIONS":
                 self._send(call, EMPTY, headers)
                 return
@@ -373,12 +355,3 @@ def _redirect(path: str, query: str, method: str) -> Reply:
         return Reply(307, tuple(headers), b"")
     body = f'<a href="{escaped(location)}">Temporary Redirect</a>.\n\n'.encode()
     return Reply(307, (("Content-Type", "text/html; charset=utf-8"), *headers), body)
-
-
-def _wrong_host(host: str) -> str:
-    return (
-        f"The host name of this request, {quote(host)}, is not one this server answers to over plaintext\n"
-        '(a guard against "DNS Rebinding" attacks, CVE-2018-5702).\n'
-        "Serve TLS, or add the name to the whitelist:\n"
-        f"  etcd --host-whitelist {quote(host)}\n"
-    )

@@ -1,0 +1,71 @@
+"""Decides which web pages and host names a client port serves, by `--cors` and `--host-whitelist`.
+
+Programs get etcd's answers, with its CORS headers. Those headers do not stop a page's simple POST or its
+websocket, so a page is refused unless the operator has allowed its origin.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from pyetcd.base.logs import quote
+from pyetcd.server.api.gateway.handshake import header, is_upgrade
+from pyetcd.server.port.http_reply import Headers
+
+if TYPE_CHECKING:
+    from pyetcd._native import HttpRequest
+
+
+class AllowedHosts(NamedTuple):
+    """The allowed origins and plaintext host names. `*` allows all, and so does an empty set of names."""
+
+    cors: frozenset[str] = frozenset()
+    host_whitelist: frozenset[str] = frozenset(("*",))
+
+    def origin_headers(self, origin: str) -> Headers:
+        """Return the CORS headers for a request of this origin, or none if `cors` lists only others."""
+        if "*" in self.cors or not self.cors:
+            allowed = "*"
+        elif self.origin_allowed(origin):
+            allowed = origin
+        else:
+            return ()
+        return (
+            # Without `user-agent`, no page of another origin can hide from `is_from_a_page`.
+            ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
+            ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"),
+            ("Access-Control-Allow-Origin", allowed),
+        )
+
+    def origin_allowed(self, origin: str) -> bool:
+        """Return whether `cors` lists the origin. The flag needs a port, but browsers omit 80 and 443."""
+        with_port = origin + (":443" if origin.startswith("https:") else ":80")
+        return not self.cors.isdisjoint(("*", origin, with_port))
+
+    def host_allowed(self, host: str) -> bool:
+        return not self.host_whitelist or "*" in self.host_whitelist or host in self.host_whitelist
+
+
+def is_from_a_page(request: HttpRequest, authority: str) -> bool:
+    """Return whether a browser has sent this for a page. Libraries of websockets name origins too.
+
+    A page whose own name was pointed at the member (DNS rebinding) may choose its user agent, though not for
+    a websocket. Its origin is then the request's host, or hidden.
+    """
+    origin = header(request, "origin")
+    if origin and header(request, "user-agent").startswith("Mozilla/"):
+        return True
+    return origin in ("null", f"http://{authority}") and not is_upgrade(request)
+
+
+def wrong_origin(origin: str) -> str:
+    return f"A web page from {quote(origin)} may not use this server. Add its origin and port to --cors."
+
+
+def wrong_host(host: str) -> str:
+    return (
+        f"The host name of this request, {quote(host)}, is not one this server answers to over plaintext\n"
+        '(a guard against "DNS Rebinding" attacks, CVE-2018-5702).\n'
+        "Serve TLS, or add the name to the whitelist:\n"
+        f"  etcd --host-whitelist {quote(host)}\n"
+    )
