@@ -60,9 +60,21 @@ def test_the_others_need_no_secret_to_show_whether_they_serve(start, path, kind)
     cluster.isolate(cut_off, State.STALLED)
     saving = "etcdctl", *words(cut_off, path), "--command-timeout=3s"
 
-    assert "is cut off or lags" in tool(*saving, code=5, ETCDCTL_AUTH_JWT_TOKEN=token)
+    assert "may lack writes" in tool(*saving, code=5, ETCDCTL_AUTH_JWT_TOKEN=token)
     cluster.isolate(follower, State.STALLED)
     assert WARNING in tool(*saving, ETCDCTL_AUTH_JWT_TOKEN=token)
+
+
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_a_token_from_before_a_change_of_roles_saves(start, path, kind):
+    endpoint = f"127.0.0.1:{start([kind] * 3, 3).members[0].port}"
+    for command in ("user add root:pw", "user grant-role root root", "auth enable"):
+        tool("etcdctl", f"--endpoints={endpoint}", *command.split())
+    with pyetcd.connect(endpoint, user="root", password="pw") as client:
+        token = client.auth.token()
+        client.auth.add_role("team")
+    saving = "etcdctl", f"--endpoints={endpoint}", "snapshot", "save", str(path)
+    assert WARNING not in tool(*saving, ETCDCTL_AUTH_JWT_TOKEN=token)
 
 
 def test_a_learner_cannot_confirm_its_snapshot(start, path):

@@ -21,7 +21,7 @@ from pyetcd.proto import errors, lite
 READ_SECONDS = 5.0  # after a disaster, a longer --command-timeout would only be waited out
 MEMBER_LIST, RANGE = "/etcdserverpb.Cluster/MemberList", "/etcdserverpb.KV/Range"
 # A member checks a read's permission only once it is up to date.
-CHECKED_LAST = (errors.USER_EMPTY.message, errors.PERMISSION_DENIED.message)
+CHECKED_LAST = (errors.USER_EMPTY.message, errors.PERMISSION_DENIED.message, errors.AUTH_OLD_REVISION.message)
 
 
 def bring_up_to_date(client: Client, seconds: float | None) -> Deadline:
@@ -42,11 +42,11 @@ def bring_up_to_date(client: Client, seconds: float | None) -> Deadline:
         if not serving:
             message = "no quorum confirms that the snapshot has all writes"
             notes.warn(message, {"error": why}, caller="snapshot/v3_snapshot.go:96")
-        elif _doubt(client):  # the quorum may have returned meanwhile
+        elif why := _doubt(client):  # the quorum may have returned meanwhile
             raise Exit(
                 INTERRUPTED,
-                f"{client.settings.endpoints[0]} is cut off or lags, so its snapshot may lack writes: "
-                f"take it from {serving}, or pass --consistency=s to save the old data",
+                f"{client.settings.endpoints[0]} confirms no read ({why}), so its snapshot may lack writes: "
+                f"take it from {serving}, if that is still a member, or pass --consistency=s",
             )
     return Deadline(seconds)
 
