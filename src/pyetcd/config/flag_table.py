@@ -648,7 +648,7 @@ _SECURITY_FLAGS: Final = (
         "cors",
         ValueKind.ORIGINS,
         field="cors",
-        help="Origins of the web pages that may call, with their ports, comma-separated (*: all).",
+        help="Origins of the web pages that may call, with ports, comma-separated (default: none; *: all).",
     ),
     Flag(
         "host-whitelist",

@@ -65,6 +65,19 @@ def test_an_incompatible_sender_is_refused(
     run(work())
 
 
+@pytest.mark.parametrize(
+    ("method", "path", "added"),
+    [("POST", "/raft", {"origin": "null"}), ("GET", "/raft/stream/msgapp/2", {"accept_language": ""})],
+)
+def test_a_web_page_cannot_pose_as_a_peer(net: Net, method: str, path: str, added: dict[str, str]) -> None:
+    async def work() -> None:
+        one = Member(1)
+        assert (await asked(one, method, path, HEARTBEAT, **added))[0] == 403
+        assert one.raft.got == []
+
+    run(work())
+
+
 @pytest.mark.parametrize("version", ["3.0.0", "3.7.9", "3.8.0-alpha.0", "4.1.0+git", "3.4.27-rc.1"])
 def test_other_versions_fit(net: Net, version: str) -> None:
     async def work() -> None:

@@ -29,6 +29,8 @@ Guard = Callable[[str, "HttpRequest", "Meta"], Response | None]
 """Takes the decoded path first. Returns the response that refuses the request, or None."""
 
 TASKS_MAX: Final = 1_000
+# A page whose name is pointed at the member could pose as a peer. It cannot drop these, and peers send none.
+BROWSER_HEADERS: Final = ("origin", "accept-language")
 
 _log = logs.get("peer")
 
@@ -74,6 +76,9 @@ class PeerPort:
         """Answer a request, now or in a task. This is for `PeerWire.on_request`."""
         if self.is_starting and request.target.startswith(RAFT_PATH):
             replies.error(self._wire.server, call, 503, "the member is starting")
+            return
+        if any(name in BROWSER_HEADERS for name, _ in request.headers):
+            replies.error(self._wire.server, call, 403, "the peer port serves no web pages")
             return
         path = unquote(request.target.partition("?")[0])
         refusal = self._guard(path, request, meta)

@@ -131,7 +131,6 @@ class HttpRoutes:
                 self._send(call, Reply.error(421, wrong_host(host)), ())
                 return
             if is_from_a_page(request, authority) and not client.access.origin_allowed(origin):
-                _log.warn("refused a web page whose origin is not in --cors", {"origin": origin[:200]})
                 self._send(call, Reply.error(403, wrong_origin(origin)), ())
                 return
             if client.ignores_names() and self._is_nameless_call(request, meta):
