@@ -1,7 +1,7 @@
 """Runs programs as if on a machine of their own, so that they change nothing on the host.
 
 An enclosure has its own processes, mounts, cgroups and network, which has only a loopback and no route. It
-sees the host's files, but what it writes to /etc, /usr/libexec and PRIVATE_FOLDERS goes to its own folder.
+sees the host's files, but its writes to /etc, /opt, /usr/libexec and PRIVATE_FOLDERS go to its own folder.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.nodes import cgroups
 ROOT = Path(__file__).resolve().parents[2]
 INIT = Path(__file__).with_name("enclosure_init.sh")
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-PRIVATE_FOLDERS = ("/opt", "/var/cache", "/var/lib", "/var/log", "/var/tmp")
+PRIVATE_FOLDERS = ("/var/cache", "/var/lib", "/var/log", "/var/tmp")
 SECONDS = 600
 
 

@@ -31,7 +31,7 @@ for each in "$@"; do
     mkdir -p "$own$each"
     mount --bind "$own$each" "$each"
 done
-for each in /etc /usr/libexec; do
+for each in /etc /opt /usr/libexec; do
     mkdir -p "$own$each" "$own/work$each"
     mount -t overlay -o "lowerdir=$each,upperdir=$own$each,workdir=$own/work$each" overlay $each
 done
