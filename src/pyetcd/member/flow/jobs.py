@@ -258,8 +258,7 @@ class Jobs:
 
         Each of many sorted lists would otherwise keep a slice before it needs room.
         """
-        meta, much = running.meta, max(self.budget.size_bytes // 4, LIGHT_BYTES)
-        return running.call is not None and meta is not None and self.budget.kept_by(meta) > much
+        return running.call is not None and running.meta is not None and self.budget.keeps_much(running.meta)
 
     def _has_room(self, running: _Running) -> bool:
         meta = running.meta

@@ -67,6 +67,10 @@ class ResponseBudget:
     def kept_by(self, meta: Meta) -> int:
         return self._kept.get(meta.connection, 0) if self._kept else 0
 
+    def keeps_much(self, meta: Meta) -> bool:
+        """Whether the connection's jobs together keep so much that even a light one needs room."""
+        return self.kept_by(meta) > max(self.size_bytes // 4, LIGHT_BYTES)
+
     def has_room(self, meta: Meta, more: int = 0, only_small: bool = False) -> bool:
         """Whether the connection may go on, if it held `more` bytes. Its small replies count apart."""
         held = more if only_small else more + self.kept_by(meta)

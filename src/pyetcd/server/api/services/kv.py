@@ -108,7 +108,8 @@ class Read:
                 self._read_later(size <= SMALL_BYTES, 0)
             return
         kept = member.store.kept_bytes - kept
-        if kept <= LIGHT_BYTES or member.responses.has_room(meta, kept):
+        is_light = kept <= LIGHT_BYTES and not member.responses.keeps_much(meta)
+        if is_light or member.responses.has_room(meta, kept):
             is_whole = self._left_out is None or isinstance(self._request, TxnRequest)
             member.jobs.start(
                 work,
