@@ -14,7 +14,7 @@ from pyetcd.member.flow.jobs import Jobs
 from pyetcd.member.flow.response_budget import ResponseBudget, RoomOf
 from pyetcd.member.upkeep.chores import compact_at
 from pyetcd.proto import errors
-from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest
 from pyetcd.server.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.left_out import LeftOut
@@ -95,6 +95,24 @@ def test_a_connection_builds_no_more_lists_while_its_unread_ones_hold_much() -> 
             built[number].on_cancel()
             await asyncio.sleep(1)
         assert (jobs.budget.kept_bytes, len(jobs)) == (0, 0)
+
+    run(scenario())
+
+
+def test_many_lists_with_light_beginnings_keep_no_more_than_the_share(tmp_path: Path) -> None:
+    """The first step of each list reads 1,024 tiny records, which a light connection may hold."""
+
+    async def scenario() -> None:
+        async with serving(configured(tmp_path, memory_budget_bytes=16 << 20), UnsyncedFiles()) as member:
+            await asyncio.gather(*(put(member, b"%04d" % number, b"") for number in range(1500)))
+            clients, budget = Clients(member), member.responses
+            budget.wire = Unread()
+            for burst in (300, *[1] * 400):
+                for _ in range(burst):
+                    clients.begin("/etcdserverpb.KV/Range", RangeRequest(key=b"\0", range_end=b"\0"))
+                clients.turn()
+                await asyncio.sleep(0.01)
+            assert 0 < budget.kept_bytes <= budget.size_bytes
 
     run(scenario())
 
