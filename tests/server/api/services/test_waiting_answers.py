@@ -14,7 +14,15 @@ from pyetcd.member.flow.jobs import Jobs
 from pyetcd.member.flow.response_budget import ResponseBudget, RoomOf
 from pyetcd.member.upkeep.chores import compact_at
 from pyetcd.proto import errors
-from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest
+from pyetcd.proto.rpc_pb2 import (
+    LeaseGrantRequest,
+    LeaseGrantResponse,
+    LeaseLeasesRequest,
+    LeaseLeasesResponse,
+    PutRequest,
+    PutResponse,
+    RangeRequest,
+)
 from pyetcd.server.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.left_out import LeftOut
@@ -113,6 +121,27 @@ def test_many_lists_with_light_beginnings_keep_no_more_than_the_share(tmp_path: 
                 clients.turn()
                 await asyncio.sleep(0.01)
             assert 0 < budget.kept_bytes <= budget.size_bytes
+
+    run(scenario())
+
+
+def test_many_lists_of_leases_keep_no_more_than_the_share_and_all_are_answered(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with serving(configured(tmp_path, memory_budget_bytes=16 << 20), UnsyncedFiles()) as member:
+            clients, budget = Clients(member), member.responses
+            grant = "/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest(TTL=9999)
+            calls = [clients.begin(*grant) for _ in range(3000)]
+            clients.turn()
+            await asyncio.gather(*(clients.answer(call, LeaseGrantResponse) for call in calls))
+            wire, budget.wire, calls = budget.wire, Unread(), []
+            for _ in range(50):
+                calls.append(clients.begin("/etcdserverpb.Lease/LeaseLeases", LeaseLeasesRequest()))
+                clients.turn()
+                await asyncio.sleep(0.01)
+            assert 0 < budget.kept_bytes <= budget.size_bytes
+            budget.wire = wire
+            for call in calls:
+                assert len((await clients.answer(call, LeaseLeasesResponse)).leases) == 3000
 
     run(scenario())
 

@@ -88,8 +88,11 @@ class LeaseList:
         return Answer(member.store.revision, body)
 
     def _start(self, job: Job[Answer]) -> None:
-        """Run the first step at once, and any others as a job that waits for room."""
-        store = self._member.store
+        """Run `job`, which waits for room. Its first step does so only if the connection keeps much."""
+        store, budget = self._member.store, self._member.responses
+        if budget.keeps_much(self._meta) and not budget.has_room(self._meta):
+            self._member.jobs.start(job, self._reply, self._fail, call=self._call, meta=self._meta)
+            return
         kept = store.kept_bytes
         try:
             next(job)
