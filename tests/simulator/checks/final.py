@@ -21,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.replay import Wish
+from pyetcd.store.lease import deadlines
 from tests.clusters.history import Outcome, Violation, check, merge
 from tests.simulator.checks import archive_history
 from tests.simulator.checks.journal import OF_DISKS
@@ -230,7 +231,10 @@ class Settling:
         self._ask(lock, "the lock")
         left = self._ask(self._leased, "a read of leased keys")
         if left:
-            self.world.advance(self.world.now + LEASES_SECONDS)
+            # If a seed lowers TICK_LEASES, the grants that a long stall has gathered end one after another.
+            count = max(len(each.member.leases.lessor) for each in self.cluster.machines if each.member)
+            queued_seconds = count // deadlines.TICK_LEASES * deadlines.TICK_SECONDS
+            self.world.advance(self.world.now + LEASES_SECONDS + queued_seconds)
             left = self._ask(self._leased, "a read of leased keys")
         if left:
             raise Violation(f"{left} keys outlive their leases")
