@@ -135,9 +135,14 @@ class Settling:
     def _check_archive(self, last: int, keys: Sequence[KeyValue]) -> None:
         """Check that the archive catches up, has the keys, and that each window replays to its hashes."""
         store, end = self.cluster.archive, self.world.now + 2 * SETTLE_SECONDS
-        while not any(window.end.revision >= last for window in archive_history.own_windows(self._run)):
+
+        def latest() -> int:
+            """A client that was stopped may still finish the requests that it has begun."""
+            return max([last, *(each.revision for client in self._run.clients for each in client.done)])
+
+        while not any(window.end.revision >= latest() for window in archive_history.own_windows(self._run)):
             if self.world.now > end:
-                raise Violation(f"revision {last} is not archived though all is sound")
+                raise Violation(f"revision {latest()} is not archived though all is sound")
             self.world.advance(self.world.now + 1.0)
         archive_history.check(self._run)
         try:
