@@ -77,6 +77,7 @@ class Damage:
         self._around = around
         self._cluster = cluster
         self._unasked_revision = 0
+        self._compacted_before = 0  # the victim's compact revision when it was last spoilt
 
     async def until_noticed(self) -> None:
         """Raise Violation if the damage goes unnoticed. Without a sound cluster of voters, do nothing."""
@@ -144,6 +145,7 @@ class Damage:
         """Change a stored value, or make a revision that no entry asked for."""
         member = victim.member
         assert member is not None, "it serves"
+        self._compacted_before = member.store.compact_revision
         if may_add and self._around.chance.random() < 0.5:
             member.store.put(PutRequest(key=UNASKED))
             self._unasked_revision = member.store.revision
@@ -158,10 +160,12 @@ class Damage:
         return member is not None and is_leader and member.store.revision == self._unasked_revision
 
     def _is_full_and_compacted(self, victim: Machine) -> bool:
-        """Whether the autopilot has compacted the latest revision, and no write has fitted since. As in etcd,
-        members answer for that revision with the hash that they remember from the compaction."""
+        """Whether the latest revision was compacted before the damage or by the autopilot, and no write has
+        fitted since. As in etcd, members answer for it with the hash from that compaction."""
         store = victim.member and victim.member.store
-        return self._cluster.is_piloted and store is not None and store.compact_revision == store.revision
+        if store is None or store.compact_revision != store.revision:
+            return False
+        return self._cluster.is_piloted or self._compacted_before == store.revision
 
     def _is_noticed(self, victim: Machine) -> bool:
         lines = self._cluster.journal.lines if self._cluster.is_piloted else ()  # it does not exit
