@@ -66,8 +66,11 @@ def test_the_others_need_no_secret_to_show_whether_they_serve(start, path, kind)
 
 
 @pytest.mark.parametrize("kind", [OURS, GO])
-def test_a_token_from_before_a_change_of_roles_saves(start, path, kind):
-    endpoint = f"127.0.0.1:{start([kind] * 3, 3).members[0].port}"
+def test_a_signed_token_from_before_a_change_of_roles_saves(start, path, kind):
+    secret = path.with_name("secret")
+    secret.write_bytes(b"s" * 32)
+    cluster = start([kind] * 3, 3, auth_token=f"jwt,sign-method=HS256,priv-key={secret}")
+    endpoint = f"127.0.0.1:{cluster.members[0].port}"
     for command in ("user add root:pw", "user grant-role root root", "auth enable"):
         tool("etcdctl", f"--endpoints={endpoint}", *command.split())
     with pyetcd.connect(endpoint, user="root", password="pw") as client:
