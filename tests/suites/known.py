@@ -47,14 +47,6 @@ KNOWN = (
         ("e2e/TestEtcdDeprecatedFlags", "e2e/TestV2DeprecationEnforceDefaultValue"),
     ),
     Known(
-        "FAIL",
-        "etcd 3.6 encodes the founding entries otherwise than etcd 3.7 and pyetcd do. In a mixed cluster, the"
-        " suite needs a majority of logs for one form, and a new member that got a snapshot has neither"
-        " (docs/compatibility.md).",
-        "mismatching entries on raft index 1,",
-        ("robustness/*/MemberReplace",),
-    ),
-    Known(
         "SKIP",
         "They need gofail's failpoints, which exist only in a special build of Go etcd.",
         "make gofail-enable",

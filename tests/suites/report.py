@@ -39,14 +39,14 @@ def _complaints(verdicts: Mapping[Case, Verdict]) -> Iterator[str]:
 
 
 def _table(verdicts: Mapping[Case, Verdict]) -> str:
-    headings = ["tests", *(outcome.value for outcome in Outcome), "untriggered runs"]
+    headings = ["tests", *(outcome.value for outcome in Outcome), "repeated runs"]
     packages = sorted({case.package for case in verdicts})
     width = max(map(len, packages))
     lines = ["   ".join([" " * width, *headings])]
     for package in packages:
         its = [verdict for case, verdict in verdicts.items() if case.package == package]
         outcomes = [verdict.outcome for verdict in its]
-        counts = [len(its), *map(outcomes.count, Outcome), sum(verdict.untriggered_runs for verdict in its)]
+        counts = [len(its), *map(outcomes.count, Outcome), sum(verdict.repeated_runs for verdict in its)]
         cells = [str(count).rjust(len(heading)) for count, heading in zip(counts, headings, strict=True)]
         lines.append("   ".join([package.ljust(width), *cells]))
     return "\n".join(lines)

@@ -35,6 +35,11 @@ def polls(revisions) -> str:
 
 
 LEAKED_CUT = polls(range(500)) + MISSED_CUT
+TIE = """\
+    main_test.go:1: mismatching entries on raft index 1, diff: Message{
+        - \t\t"\\b\\x00",
+    logger.go:1: INFO Linearization success
+"""
 OWN_BUG = '{"level":"error","msg":"internal error in the event loop; please report it"}\n'
 
 
@@ -46,7 +51,7 @@ def output(status: str, **subtests: str) -> str:
 
 def settled(*outputs: str) -> tuple[Outcome, int]:
     verdict = settle(CASE, lambda number: outputs[number - 1])
-    return verdict.outcome, verdict.untriggered_runs
+    return verdict.outcome, verdict.repeated_runs
 
 
 @pytest.mark.parametrize(
@@ -115,6 +120,27 @@ def test_a_run_without_its_fault_is_repeated_and_counted_apart() -> None:
     assert settled(*[untriggered] * RUNS_MAX, output("PASS")) == (Outcome.FAILED, RUNS_MAX)
 
 
+def test_a_tie_between_founding_entries_is_repeated_and_never_accepted() -> None:
+    tied = TIE + output("FAIL")
+    assert settled(tied, output("PASS")) == (Outcome.PASSED, 1)
+    assert settled(*[tied] * RUNS_MAX) == (Outcome.FAILED, RUNS_MAX)
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        TIE.replace("success", "illegal"),
+        TIE.replace("index 1,", "index 17,"),
+        TIE.replace("x00", "x01"),
+        TIE + "    main_test.go:4: the hashes differ\n",
+        OWN_BUG + TIE,
+    ],
+    ids=["stale read", "later entry", "other bytes", "hashes", "bug"],
+)
+def test_a_tie_hides_no_violation(log: str) -> None:
+    assert settled(log + output("FAIL"), output("PASS")) == (Outcome.FAILED, 0)
+
+
 @pytest.mark.parametrize(
     "log",
     [
@@ -134,7 +160,7 @@ def test_a_violation_is_never_repeated(log: str) -> None:
 
 
 def test_the_report_names_failures_and_ends_with_the_counts() -> None:
-    repeated = Verdict(Outcome.PASSED, untriggered_runs=3)
+    repeated = Verdict(Outcome.PASSED, repeated_runs=3)
     lines = report({CASE: judge(CASE, output("FAIL")), Case(ETCD, "e2e", "TestB"): repeated}).splitlines()
     assert "    FAIL e2e/TestA" in lines
     assert lines[-1].split() == ["e2e", "2", "1", "0", "0", "0", "1", "3"]

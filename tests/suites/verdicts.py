@@ -17,7 +17,7 @@ from tests.suites.catalog import KUBERNETES, Case
 from tests.suites.known import KNOWN, Known
 from tests.support.own_faults import OWN_FAULT
 
-RUNS_MAX = 5  # of a scenario whose fault is not triggered
+RUNS_MAX = 5  # of a scenario whose runs prove nothing
 
 # The suite cuts off a member and waits for it to fall behind, but its proxy does not stop all traffic.
 # Other faults report the same words when a member does not start again, and that is a failure.
@@ -30,6 +30,10 @@ _FOLLOWS_FROM_IT = re.compile(
 _POLLED_REVISION = re.compile(r"blackholedMemberRevision: (\d+)")
 _POLLS_MIN = 300
 _LAST_POLLS = 30
+# etcd 3.6 spells out the ID 0 of the founding entries, unlike 3.7. The suite lets the logs vote on them,
+# and a new member that got a snapshot has no vote. It then cannot validate watches and serializable reads.
+_FOUNDING_TIE = re.compile(r'(?s)mismatching entries on raft index 1,.{,200}?[-+]\s+"\\b\\x00",\n')
+_ERROR = re.compile(r"(?m)^ +(?:main_test|traffic)\.go:\d+:(.*)")
 _VALIDATIONS = ("Linearization success", "Watch validation success", "Serializable validation success")
 
 
@@ -46,16 +50,16 @@ class Verdict:
     outcome: Outcome
     complaints: tuple[str, ...] = ()
     excuses: frozenset[Known] = frozenset()
-    untriggered_runs: int = 0
+    repeated_runs: int = 0
 
 
 def settle(case: Case, run: Callable[[int], str]) -> Verdict:
-    """Run a case until its fault is triggered. `run` takes the run's number, and returns the output."""
+    """Run a case until it proves something. `run` takes the run's number, and returns the output."""
     for earlier in range(RUNS_MAX):
         output = run(earlier + 1)
-        if not _is_untriggered(output):
-            return replace(judge(case, output), untriggered_runs=earlier)
-    return Verdict(Outcome.FAILED, (f"{case} never triggered its fault",), untriggered_runs=RUNS_MAX)
+        if not (_is_untriggered(output) or _is_tied(output)):
+            return replace(judge(case, output), repeated_runs=earlier)
+    return Verdict(Outcome.FAILED, (f"{case} has proved nothing in any run",), repeated_runs=RUNS_MAX)
 
 
 def judge(case: Case, output: str, known: Sequence[Known] = KNOWN) -> Verdict:
@@ -121,12 +125,22 @@ def _has_kept_up(output: str) -> bool:
 
 def _is_untriggered(output: str) -> bool:
     """Say whether a scenario has missed its fault, has validated its history, and has no other error."""
-    errors = re.findall(r"(?m)^ +(?:main_test|traffic)\.go:\d+:(.*)", output)
     return (
         _CUT_HAS_LEAKED.search(output) is not None
         and _has_ended(output)
         and _has_kept_up(output)
         and _is_validated(output)
         and not OWN_FAULT.search(output)
-        and all(_FOLLOWS_FROM_IT.search(error) for error in errors)
+        and all(_FOLLOWS_FROM_IT.search(error) for error in _ERROR.findall(output))
+    )
+
+
+def _is_tied(output: str) -> bool:
+    """Say whether a linearizable scenario's only error is the tie between two forms of a founding entry."""
+    return (
+        _FOUNDING_TIE.search(output) is not None
+        and len(_ERROR.findall(output)) == 1
+        and _has_ended(output)
+        and "Linearization success" in output
+        and not OWN_FAULT.search(output)
     )
