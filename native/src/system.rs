@@ -128,7 +128,8 @@ mod calls {
 
     pub unsafe fn remap(file: &File, address: usize, old: usize, new: usize) -> io::Result<usize> {
         let moved = map(file, new)?;
-        libc::munmap(address as *mut _, old);
+        // SAFETY: the caller owns this mapping, and no longer uses it.
+        unsafe { libc::munmap(address as *mut _, old) };
         Ok(moved)
     }
 
