@@ -39,6 +39,9 @@ TIE = """\
     main_test.go:1: mismatching entries on raft index 1, diff: Message{
         - \t\t"\\b\\x00",
     logger.go:1: INFO Linearization success
+--- FAIL: TestA (0.20s)
+    --- FAIL: TestA/MemberReplace (0.10s)
+FAIL
 """
 OWN_BUG = '{"level":"error","msg":"internal error in the event loop; please report it"}\n'
 
@@ -121,9 +124,8 @@ def test_a_run_without_its_fault_is_repeated_and_counted_apart() -> None:
 
 
 def test_a_tie_between_founding_entries_is_repeated_and_never_accepted() -> None:
-    tied = TIE + output("FAIL")
-    assert settled(tied, output("PASS")) == (Outcome.PASSED, 1)
-    assert settled(*[tied] * RUNS_MAX) == (Outcome.FAILED, RUNS_MAX)
+    assert settled(TIE, output("PASS")) == (Outcome.PASSED, 1)
+    assert settled(*[TIE] * RUNS_MAX) == (Outcome.FAILED, RUNS_MAX)
 
 
 @pytest.mark.parametrize(
@@ -132,13 +134,15 @@ def test_a_tie_between_founding_entries_is_repeated_and_never_accepted() -> None
         TIE.replace("success", "illegal"),
         TIE.replace("index 1,", "index 17,"),
         TIE.replace("x00", "x01"),
-        TIE + "    main_test.go:4: the hashes differ\n",
+        "    main_test.go:4: the hashes differ\n" + TIE,
         OWN_BUG + TIE,
+        TIE.replace("MemberReplace", "Kill"),
+        TIE.removesuffix("FAIL\n"),
     ],
-    ids=["stale read", "later entry", "other bytes", "hashes", "bug"],
+    ids=["stale read", "later entry", "other bytes", "hashes", "bug", "other fault", "crash"],
 )
 def test_a_tie_hides_no_violation(log: str) -> None:
-    assert settled(log + output("FAIL"), output("PASS")) == (Outcome.FAILED, 0)
+    assert settled(log, output("PASS")) == (Outcome.FAILED, 0)
 
 
 @pytest.mark.parametrize(

@@ -139,6 +139,7 @@ def _is_tied(output: str) -> bool:
     """Say whether a linearizable scenario's only error is the tie between two forms of a founding entry."""
     return (
         _FOUNDING_TIE.search(output) is not None
+        and re.search(r"--- FAIL: \S+/MemberReplace \(", output) is not None
         and len(_ERROR.findall(output)) == 1
         and _has_ended(output)
         and "Linearization success" in output
