@@ -1,9 +1,10 @@
-"""What clients can make the room remember or queue is bounded."""
+"""What clients can make a member remember or queue is bounded."""
 
 from __future__ import annotations
 
 import asyncio
 import random
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -24,9 +25,11 @@ def test_too_many_logins_at_once_are_refused_and_as_many_are_taken_afterwards(
         with ThreadPoolExecutor(1) as executor:
             hashing = passwords.Passwords(executor, 1, passwords.COST_MIN, lambda: None)
             for _ in range(2):
-                ends = await asyncio.gather(
-                    *(hashing.hash("secret") for _ in range(4)), return_exceptions=True
-                )
+                all_have_asked = threading.Event()
+                executor.submit(all_have_asked.wait)  # or the first hash could end before the second begins
+                logins = asyncio.gather(*(hashing.hash("secret") for _ in range(4)), return_exceptions=True)
+                asyncio.get_running_loop().call_soon(all_have_asked.set)
+                ends = await logins
                 assert list(map(type, ends)) == [bytes, bytes, bytes, errors.TOO_MANY_REQUESTS]
 
     asyncio.run(run())
