@@ -13,8 +13,9 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd
 PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
-TEST_REST = $(PYTEST) -m 'not clusters' $(ARGS)
-TEST_CLUSTERS = $(PYTEST) -m clusters -n $(CLUSTER_WORKERS) $(ARGS)
+MARKED = $(if $(MARKS), and ($(MARKS)))
+TEST_REST = $(PYTEST) -m 'not clusters$(MARKED)' $(ARGS)
+TEST_CLUSTERS = $(PYTEST) -m 'clusters$(MARKED)' -n $(CLUSTER_WORKERS) $(ARGS)
 PART = $(strip $(foreach word,$(ARGS),$(if $(findstring tests,$(word)),$(word))))
 # These need no optimised crate. A package's own tests are in the folder of its name.
 QUICK = $(patsubst src/pyetcd/%/,tests/%,$(wildcard src/pyetcd/*/)) tests/interface

@@ -92,6 +92,7 @@ def interrupt(client, other, kind):
     return run
 
 
+@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", LOCKS)
 def test_a_lock_never_outlives_its_block(client, interrupt, kind):
@@ -113,6 +114,7 @@ def test_a_lock_never_outlives_its_block(client, interrupt, kind):
     interrupt(scenario, leave_gap)
 
 
+@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", OTHERS)
 def test_nothing_else_outlives_its_block(client, interrupt, kind):
@@ -133,6 +135,7 @@ def test_nothing_else_outlives_its_block(client, interrupt, kind):
     interrupt(scenario, leave_gap)
 
 
+@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", ["lock", "election", *OTHERS])
 def test_only_what_was_returned_and_is_not_being_ended_stays(client, interrupt, kind):
@@ -158,6 +161,7 @@ def test_only_what_was_returned_and_is_not_being_ended_stays(client, interrupt, 
     interrupt(scenario, tidy)
 
 
+@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", ["semaphore"])
 def test_a_waiter_leaves_the_queue(client, other, interrupt, kind):
@@ -236,6 +240,7 @@ def test_an_interrupted_end_of_a_block_gives_up_no_other_slot(server, other):
         holds.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [

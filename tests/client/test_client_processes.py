@@ -26,6 +26,7 @@ def python(*arguments):
     return ran.stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "program",
     [

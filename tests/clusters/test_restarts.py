@@ -61,6 +61,7 @@ def test_entries_that_0_7_0_has_brought_back_and_applied_stand(tmp_path: Path) -
         member.discard()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [OURS, GO])
 def test_a_forgotten_flag_is_refused_while_the_new_members_have_a_leader(start: Start, kind: str) -> None:
     cluster = start([OURS], 1, strict_reconfig_check=False)
@@ -102,6 +103,7 @@ def test_a_forgotten_flag_is_refused_while_the_new_members_have_a_leader(start: 
     assert len(forced.client.members().members) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_paused", [True, False])
 def test_a_replica_takes_no_restored_voter_for_its_leader(
     start: Start, tmp_path: Path, is_paused: bool

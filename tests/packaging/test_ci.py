@@ -84,6 +84,17 @@ def test_the_nightly_stage_calls_targets_that_exist(tmp_path: Path) -> None:
     assert called <= set(targets)
 
 
+def test_the_nightly_stage_runs_the_tests_that_each_change_leaves_out(tmp_path: Path) -> None:
+    def selections(*words: str) -> list[str]:
+        """Return the expressions of marks with which the script's calls of make would start pytest."""
+        calls = re.findall(r"make (test-\w+) (MARKS=[a-z ]*long)", "\n".join(run(tmp_path, *words)[1]))
+        plans = [subprocess.check_output(["make", "--dry-run", *call], cwd=ROOT, text=True) for call in calls]
+        return re.findall(r"-m '(.*?)'", "".join(plans))
+
+    assert selections(".ci/run") == ["not clusters and (not long)", "clusters and (not long)"]
+    assert selections("scripts/ci", "nightly") == ["not clusters and (long)", "clusters and (long)"]
+
+
 def test_a_part_runs_alone(tmp_path: Path) -> None:
     assert run(tmp_path, "scripts/ci", "chart") == (0, ["make test-chart WAIVE="])
 
