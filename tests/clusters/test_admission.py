@@ -57,7 +57,6 @@ def voters(root: pyetcd.Client) -> dict[str, int]:
     return {each.name: each.id for each in root.cluster.members() if not each.is_learner}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [Cluster, Secured], ids=["without TLS", "with generated certificates"])
 def test_a_newcomer_without_a_certificate_waits_for_root(tmp_path: Path, kind: type[Cluster]) -> None:
     cluster = kind(tmp_path, [OURS], autopilot=True, bcrypt_cost=4, peer_auto_tls=kind is Secured)

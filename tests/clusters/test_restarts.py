@@ -61,7 +61,6 @@ def test_entries_that_0_7_0_has_brought_back_and_applied_stand(tmp_path: Path) -
         member.discard()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [OURS, GO])
 def test_a_forgotten_flag_is_refused_while_the_new_members_have_a_leader(start: Start, kind: str) -> None:
     cluster = start([OURS], 1, strict_reconfig_check=False)

@@ -145,7 +145,6 @@ def disagreements(
     return found
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
 def test_verdict_and_user_are_those_of_go_except_for_documented_refusals(
     judges: Judges, family: Callable[[], Iterator[Case]]

@@ -123,7 +123,6 @@ def test_without_a_cluster_calls_fail_in_grpcs_words(tmp_path: Path) -> None:
         )
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)  # real etcd may have to be built
 @pytest.mark.parametrize("kind", [OURS, GO])
 def test_certificates_are_shown_and_asked_for_on_both_sides(kind: str, tmp_path: Path) -> None:
