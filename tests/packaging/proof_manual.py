@@ -66,7 +66,7 @@ def owner(reader: Reader) -> Reader:
 
 def procedure(page: Path, heading: str = MACHINES_HEADING) -> str:
     """A section of a page, with the releases and the architecture of this test's tarballs."""
-    text = section(page, heading).replace("0.8.1", NEXT).replace("0.8.0", project.VERSION)
+    text = section(page, heading).replace("0.9.1", NEXT).replace("0.9.0", project.VERSION)
     return text.replace("amd64", project.ARCHITECTURE)
 
 
