@@ -113,7 +113,6 @@ def test_mirrors_and_registrations_outlast_a_lost_permission(root, connect, rela
         assert mirror.wait_revision(root.put("secret", "v").revision, PATIENCE)
 
 
-@pytest.mark.long
 def test_a_token_from_before_a_restore_is_replaced(root, connect, server, tmp_path):
     root.put("app/color", "saved")
     restore = backed_up(server, tmp_path)

@@ -128,7 +128,6 @@ def test_a_slow_call_succeeds_when_no_thread_can_start(relays, other, monkeypatc
         assert client.get("marked") is None
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [OURS, GO])
 @pytest.mark.clusters
 def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path):
@@ -167,7 +166,6 @@ def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path
             assert next(watch).key == b"k2"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [OURS, GO])
 @pytest.mark.clusters
 def test_writes_and_watches_leave_a_partitioned_member_before_it_notices(kind, connect, tmp_path):
@@ -233,7 +231,6 @@ def test_a_write_that_a_failed_leader_has_swallowed_ends_after_the_election(conn
             done.set()
 
 
-@pytest.mark.long
 @only_pyetcd
 @pytest.mark.parametrize("status", ["applying", "blocked", "refused"])
 def test_a_write_waits_for_a_member_that_may_be_applying_it(connect, relay, other, status):

@@ -23,7 +23,6 @@ def output_of(*arguments, script=PROGRAMS):
     return ran.stdout
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("switches", range(1, 5))
 def test_a_fork_is_quiet_at_each_step_of_starting_background_work(switches):
     assert output_of("fork_while_work_starts", switches) == "begun in the parent\n"
@@ -34,7 +33,6 @@ def test_a_child_leaves_the_signal_of_a_reply_to_its_parent(server):
     assert output_of("fork_while_a_reply_is_unread", f"127.0.0.1:{server.port}") == "answered\n"
 
 
-@pytest.mark.long
 @only_pyetcd
 @pytest.mark.parametrize("unpatched", ["", "thread", "thread,select", "select", "queue,time"])
 @pytest.mark.parametrize("moment", ["first", "after use"])

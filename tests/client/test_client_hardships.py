@@ -82,7 +82,6 @@ class Application:
             assert all(state == (at % 2 == 0) for at, state in enumerate(states))
 
 
-@pytest.mark.long
 def test_everything_recovers_and_no_semaphore_overflows(guarded, connect, tmp_path):
     draw = random.Random(SEED)
     with (

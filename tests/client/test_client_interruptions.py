@@ -92,7 +92,6 @@ def interrupt(client, other, kind):
     return run
 
 
-@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", LOCKS)
 def test_a_lock_never_outlives_its_block(client, interrupt, kind):
@@ -114,7 +113,6 @@ def test_a_lock_never_outlives_its_block(client, interrupt, kind):
     interrupt(scenario, leave_gap)
 
 
-@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", OTHERS)
 def test_nothing_else_outlives_its_block(client, interrupt, kind):
@@ -135,7 +133,6 @@ def test_nothing_else_outlives_its_block(client, interrupt, kind):
     interrupt(scenario, leave_gap)
 
 
-@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", ["lock", "election", *OTHERS])
 def test_only_what_was_returned_and_is_not_being_ended_stays(client, interrupt, kind):
@@ -161,7 +158,6 @@ def test_only_what_was_returned_and_is_not_being_ended_stays(client, interrupt, 
     interrupt(scenario, tidy)
 
 
-@pytest.mark.long
 @never_awaited
 @pytest.mark.parametrize("kind", ["semaphore"])
 def test_a_waiter_leaves_the_queue(client, other, interrupt, kind):
@@ -240,7 +236,6 @@ def test_an_interrupted_end_of_a_block_gives_up_no_other_slot(server, other):
         holds.close()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [

@@ -91,7 +91,6 @@ def test_a_client_does_not_follow_into_a_cluster_with_the_same_id(tmp_path, capl
         assert client.endpoints == [remote.endpoint]
 
 
-@pytest.mark.long
 @pytest.mark.clusters
 def test_a_client_with_a_password_follows_a_member_that_has_joined_by_a_snapshot(tmp_path):
     flags = {"bcrypt_cost": 4, "snapshot_count": 10, "snapshot_catchup_entries": 5}

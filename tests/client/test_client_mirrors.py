@@ -67,7 +67,6 @@ def test_a_mirror_is_an_ordered_read_only_mapping(other):
         other.mirror(on_change=asyncio.sleep)
 
 
-@pytest.mark.long
 def test_a_mirror_equals_the_store_under_random_writes_cuts_and_compactions(connect, relay, other):
     draw = random.Random(SEED)
     keys = [f"{prefix}/{number}" for prefix in "aab" for number in range(12)]
@@ -208,7 +207,6 @@ def test_a_load_ends_although_a_compaction_follows_each_page(other, monkeypatch)
     assert len(other.mirror("a/", page_size=1)) == 20
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("later_writes", [0, 5], ids=["still behind", "ahead again"])
 def test_a_mirror_follows_a_restore_that_keeps_the_cluster_id(
     later_writes, connect, relay, other, server, tmp_path

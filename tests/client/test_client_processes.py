@@ -26,7 +26,6 @@ def python(*arguments):
     return ran.stdout
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "program",
     [

@@ -70,7 +70,6 @@ def test_a_place_whose_answer_was_lost_is_recognized(connect, relay, other):
         assert acquiring.result(PATIENCE) == item.create_revision
 
 
-@pytest.mark.long
 @only_pyetcd
 def test_a_waiter_notices_a_release_that_a_restore_has_hidden(connect, relay, other, server, tmp_path):
     for holder in "01":

@@ -256,7 +256,6 @@ def compact_all(client):
     client.compact([client.put("busy", text).revision for text in "abc"][-1])
 
 
-@pytest.mark.long
 @with_progress
 @pytest.mark.parametrize("events", [0, 2])
 def test_an_unread_watch_moves_with_its_events_and_survives_later_compactions(client, other, evict, events):

@@ -29,7 +29,6 @@ def test_the_examples_of_a_page_run_and_its_methods_exist(page, tmp_path):
             attrgetter(name)(client)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("checker", [("mypy", "--strict"), ("pyright", "--pythonpath", sys.executable)])
 def test_user_code_passes_a_type_checker(checker, tmp_path, monkeypatch):
     monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # or it looks online for a newer version

@@ -53,7 +53,6 @@ def serving(command, settings):
                 os.killpg(master.pid, signal.SIGKILL)
 
 
-@pytest.mark.long
 @only_pyetcd
 @pytest.mark.parametrize("kind", COMMANDS)
 def test_recycled_workers_end_only_their_own_leases(kind, server, other):

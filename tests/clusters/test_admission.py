@@ -69,7 +69,6 @@ def test_a_newcomer_without_a_certificate_waits_for_root(tmp_path: Path, kind: t
         until(lambda: member.name in voters(root), "its promotion", SECONDS)
 
 
-@pytest.mark.long
 def test_a_peer_certificate_vouches_for_a_newcomer(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "authority")
     cert, key = authority.issue("member", ["127.0.0.1"])
@@ -80,7 +79,6 @@ def test_a_peer_certificate_vouches_for_a_newcomer(tmp_path: Path) -> None:
         until(lambda: member.name in voters(root), "its promotion", SECONDS)
 
 
-@pytest.mark.long
 def test_a_listed_member_is_healed_without_root_or_a_certificate(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, [OURS] * 3, autopilot=True, bcrypt_cost=4)
     with with_users(cluster) as root:
@@ -92,7 +90,6 @@ def test_a_listed_member_is_healed_without_root_or_a_certificate(tmp_path: Path)
         until(lambda: voters(root).get(member.name, old_id) != old_id, "a new voter", SECONDS)
 
 
-@pytest.mark.long
 def test_the_chart_s_steward_adds_its_member_once_that_waits(tmp_path: Path) -> None:
     def run_steward(member: Member) -> str:
         variables = {

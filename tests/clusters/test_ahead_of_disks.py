@@ -89,7 +89,6 @@ def test_the_operator_learns_of_a_hanging_disk_and_can_still_save_a_snapshot(tmp
         assert victim.output.wait("the log is no longer waiting for its disk")
 
 
-@pytest.mark.long
 @pytest.mark.timeout(BUILD_SECONDS)
 @pytest.mark.parametrize("others", [OURS, GO])
 def test_a_dead_disk_fails_the_checks_before_an_upgrade(others: str, tmp_path: Path) -> None:

@@ -130,7 +130,6 @@ def change(member: Member, action: AlarmRequest.AlarmAction.ValueType, alarm: Al
     member.client.ask("Maintenance/Alarm", request, AlarmResponse)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("alarm", [CORRUPT, NOSPACE], ids=["corrupt", "nospace"])
 def test_the_same_is_refused_and_served_as_by_etcd(start: Start, alarm: Alarm) -> None:
     cluster = start([OURS, GO], 3)

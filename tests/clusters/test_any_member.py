@@ -55,7 +55,6 @@ def test_renewals_that_a_follower_gathers_each_get_their_own_answer(led: Cluster
             assert dict(zip(ttls, told, strict=True)) == ttls, follower
 
 
-@pytest.mark.long
 @again_if_late
 @within(3)
 def test_a_lease_lives_on_under_a_new_leader_and_ends_there(led: Cluster) -> None:

@@ -11,7 +11,6 @@ import pytest
 from tests.clusters.libraries.scene import Scene, check_survival
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("library", ["typed", "grpcio"])
 def test_a_client_reconnects_and_keeps_its_lease_and_its_watch(library: str, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tests.clusters.libraries.in_python", library]

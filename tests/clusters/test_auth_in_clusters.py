@@ -207,7 +207,6 @@ def positions(member: Member) -> list[float]:
     return [float(line.split()[1]) for line in lines if line.startswith(names)]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("leading", [OURS, GO], ids=["ours leads", "go leads"])
 def test_random_changes_leave_the_same_users_and_roles_on_members_of_both_kinds(
     start: Start, leading: str

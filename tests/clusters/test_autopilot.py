@@ -105,7 +105,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.long
 def test_a_key_is_rewritten_until_its_history_has_passed_the_quota_three_times(cluster: Cluster) -> None:
     leader, follower = cluster.leader(), cluster.follower()
     with writing(follower):
@@ -119,7 +118,6 @@ def test_a_key_is_rewritten_until_its_history_has_passed_the_quota_three_times(c
     assert all(member.client.status().dbSize <= QUOTA_BYTES for member in cluster.members)
 
 
-@pytest.mark.long
 def test_only_the_writer_that_keeps_creating_keys_is_refused(cluster: Cluster) -> None:
     greedy, other = cluster.members[:2]
     keys = (b"/junk/%06d" % number for number in count())
@@ -164,7 +162,6 @@ def damage_page(member: Member) -> None:
     database.write_bytes(database.read_bytes().replace(b"the precious value", b"the damaged value!"))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("place", "mishap"), [(0, "deleted"), (1, "damaged"), (2, "rolled back")])
 def test_a_member_heals_itself(cluster: Cluster, place: int, mishap: str, tmp_path: Path) -> None:
     member = cluster.members[place]
@@ -223,7 +220,6 @@ def test_a_cluster_whose_alarm_nospace_is_raised_gets_out_of_it(start: Start) ->
     assert raiser.client.get(b"precious") == b"the precious value"
 
 
-@pytest.mark.long
 def test_among_go_members_it_names_the_command_and_then_goes_on_by_itself(start: Start) -> None:
     cluster = start([GO, GO, OURS], 3, unsafe_no_fsync=True)
     go, _, member = cluster.members
@@ -243,7 +239,6 @@ def test_among_go_members_it_names_the_command_and_then_goes_on_by_itself(start:
     assert member.client.get(b"precious") == b"the precious value"
 
 
-@pytest.mark.long
 def test_healing_needs_no_user_and_works_over_tls_beside_a_go_leader(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "authority")
     cert, key = authority.issue("member", ["127.0.0.1"])

@@ -25,7 +25,6 @@ def keys_in(path):
     return json.loads(tool("etcdutl", "snapshot", "status", path, "-w", "json"))["totalKey"]
 
 
-@pytest.mark.long
 def test_a_member_that_is_cut_off_is_refused_only_while_another_serves(start, path):
     cluster = start([OURS, GO, OURS], 3, proxied=True)
     cut_off, go, leader = cluster.members
@@ -48,7 +47,6 @@ def test_a_member_that_is_cut_off_is_refused_only_while_another_serves(start, pa
     assert keys_in(path) == 2
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [OURS, GO])
 def test_the_others_need_no_secret_to_show_whether_they_serve(start, path, kind):
     cluster = start([OURS, kind, kind], 3, proxied=True)

@@ -170,7 +170,6 @@ def test_a_learner_serves_only_what_etcd_lets_it_serve(mixture: str, start: Star
     assert learner.client.get(b"a", serializable=True) == b"1"
 
 
-@pytest.mark.long
 def test_a_member_that_was_away_while_another_came_and_took_the_lead_is_led_by_it(
     mixture: str, start: Start
 ) -> None:

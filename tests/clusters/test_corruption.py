@@ -75,7 +75,6 @@ def compact_twice(cluster: Cluster) -> None:
         compact_everywhere(cluster, partial(compact, cluster.leader(), revision))
 
 
-@pytest.mark.long
 def test_a_member_that_only_a_go_member_can_outvote_starts_and_then_takes_itself_out(start: Start) -> None:
     cluster, victim = with_history(start, [GO, OURS, OURS])
     go, _, sound = cluster.members
@@ -93,7 +92,6 @@ def test_a_member_that_only_a_go_member_can_outvote_starts_and_then_takes_itself
     assert hashes_computed(go) == computed
 
 
-@pytest.mark.long
 def test_a_go_member_that_differs_is_named_and_stops_nobody(start: Start) -> None:
     cluster, victim = with_history(start, [OURS, GO, OURS])
     changed_behind_its_back(victim)

@@ -152,7 +152,6 @@ def test_the_leader_tells_whether_a_member_out_of_reach_keeps_up(tmp_path: Path,
         assert finding.check in ("lag", "quorum")  # the leader drops a silent connection after five seconds
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kinds", [[OURS], [GO, OURS, OURS]], ids=["alone", "go leads"])
 def test_hanging_disks_are_found_though_reads_work(tmp_path: Path, kinds: list[str]) -> None:
     cluster = Cluster(tmp_path, kinds, unsafe_no_fsync=True)
@@ -223,7 +222,6 @@ def test_what_the_autopilot_refuses_is_found_with_its_reason(start: Start) -> No
         until(is_throttled, "the reason `history`", FOUND_SECONDS)
 
 
-@pytest.mark.long
 def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
     need_program("strace", "strace")
     cluster = start([GO, GO, GO], 3)
@@ -261,7 +259,6 @@ def test_a_certificate_that_expires_soon_is_found_at_a_go_member(tmp_path: Path)
         found(cluster)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [OURS, GO])
 def test_a_member_that_demands_client_certificates_is_examined_in_full(tmp_path: Path, kind: str) -> None:
     authority = Authority(tmp_path / "authority", days=100)
@@ -392,7 +389,6 @@ def test_etcd_3_5_1_gets_a_warning_and_its_own_way_to_move(start: Start) -> None
     assert "by snapshot" in findings["migration"].summary
 
 
-@pytest.mark.long
 def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(start: Start) -> None:
     cluster = start([GO], 3, unsafe_no_fsync=True, bcrypt_cost=4)
     with pyetcd.connect(cluster.members[0].client_url) as client:

@@ -91,7 +91,6 @@ def is_shrunk(client: pyetcd.Client) -> bool:
     return status.db_size < CROWDED_SHARE * status.db_size_quota
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS, ids=lambda n: "-".join([str(n), *(c.__name__ for c in drawn(n)[0])]))
 def test_the_first_run_names_the_conditions_and_the_cures_end_them(seed: int, tmp_path: Path) -> None:
     classes, kinds = drawn(seed)

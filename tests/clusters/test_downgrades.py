@@ -65,7 +65,6 @@ def started(start: Start, kinds: Sequence[str]) -> Cluster:
     return cluster
 
 
-@pytest.mark.long
 @mixtures
 def test_a_downgrade_is_validated_enabled_and_cancelled(kinds: Sequence[str], start: Start) -> None:
     cluster = started(start, kinds)
@@ -88,7 +87,6 @@ def test_a_downgrade_is_validated_enabled_and_cancelled(kinds: Sequence[str], st
     cluster.same_hashes()
 
 
-@pytest.mark.long
 @mixtures
 def test_a_cluster_downgrades_to_the_previous_etcd_and_upgrades_to_pyetcd_again(
     kinds: Sequence[str], start: Start

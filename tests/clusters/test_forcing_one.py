@@ -73,7 +73,6 @@ def force(tmp_path: Path) -> Iterator[Force]:
         member.discard()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("snapshot_count", [10_000, 20])
 @pytest.mark.parametrize("which", ["leader", "follower"])
 def test_the_same_members_and_keys_are_left(

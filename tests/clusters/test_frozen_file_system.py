@@ -41,7 +41,6 @@ def check_answers(member: Member) -> None:
         assert member.client.get(KEY, serializable=True, seconds=PATIENCE_SECONDS)
 
 
-@pytest.mark.long
 def test_a_frozen_follower_answers_through_all_upkeep_and_catches_up(volume: Volume, tmp_path: Path) -> None:
     """The leader's archive lies on the frozen volume too."""
     archive = {"archive": volume.path / "archive", "archive_interval": "1s"}

@@ -176,7 +176,6 @@ def test_what_was_given_up_while_a_member_stood_still_never_happens(mixture: str
         channel.close()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "request_of", "response"),
     [

@@ -12,7 +12,6 @@ from tests.clusters.conftest import BUILD_SECONDS
 from tests.clusters.programs import GO, OURS
 
 
-@pytest.mark.long
 @pytest.mark.timeout(BUILD_SECONDS)
 def test_the_leadership_goes_to_a_member_that_has_restarted_with_a_higher_priority(tmp_path: Path) -> None:
     with Cluster(tmp_path, [OURS, OURS, GO]) as cluster:

@@ -6,8 +6,6 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import Start
 from tests.clusters.examining import BIN, environment, found, shell
@@ -34,7 +32,6 @@ def refusal(cluster: Cluster, arguments: str, seconds: int = 20) -> str:
     return done.stderr
 
 
-@pytest.mark.long
 def test_a_member_is_replaced_through_refusals_and_interruptions(start: Start) -> None:
     cluster = start([GO, GO, GO], 3, unsafe_no_fsync=True)
     one, victim, three = cluster.members

@@ -21,7 +21,6 @@ def listed(cluster: Cluster) -> list[list[tuple[int, list[str], bool]]]:
     ]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("snapshot_count", [2, 10_000], ids=["in a snapshot", "in the log"])
 def test_promoted_members_stay_voters_through_a_rolling_upgrade(tmp_path: Path, snapshot_count: int) -> None:
     with Cluster(tmp_path, [GO35], snapshot_count=snapshot_count, **FLAGS) as cluster:

@@ -40,7 +40,6 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
     return json.loads(ran.stdout)
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kinds", [[OURS] * 3, [OURS, GO, OURS]], ids=["ours", "mixed"])
 @pytest.mark.parametrize("made_out_to", ["domain", "hosts"])

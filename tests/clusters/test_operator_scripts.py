@@ -99,7 +99,6 @@ def runs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[int, tuple[F
     threads.shutdown(cancel_futures=True)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_an_operator_is_never_worse_off_than_with_go_etcd(
     runs: dict[int, tuple[Future[None], list[str]]], seed: int

@@ -121,7 +121,6 @@ def test_without_the_flag_a_learner_serves_as_little_as_before(start: Start) -> 
     assert http(learner, "/readyz")[0] == 503
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [GO, OURS])
 def test_a_replica_that_is_cut_off_is_stranded_and_confirms_no_read(start: Start, kind: str) -> None:
     cluster = start([kind], 1, proxied=True, **QUICK)
@@ -250,7 +249,6 @@ def test_a_leader_promotes_a_learner_but_not_the_replica_beside_it(start: Start)
     assert roles(learner) == {"m1": False, "replica:m2": True, "m3": False}
 
 
-@pytest.mark.long
 def test_the_autopilot_heals_a_replica_as_a_replica_and_a_voter_beside_it(start: Start) -> None:
     cluster = start([OURS], 3, autopilot=True, **QUICK)
     witness, victim, _ = cluster.members

@@ -61,7 +61,6 @@ class Guarded(Cluster):
             client.auth.enable()
 
 
-@pytest.mark.long
 @pytest.mark.timeout(BUILD_SECONDS + 300 * ROUNDS)
 @pytest.mark.parametrize("kind", [GO, OURS])
 @pytest.mark.parametrize("proxied", [False, True], ids=["processes fail", "links fail"])
@@ -97,7 +96,6 @@ def test_the_history_is_linearizable_with_clients_at_two_replicas(
         assert all(replica.client.status().isLearner for replica in replicas)
 
 
-@pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_kubernetes_works_with_a_replica_as_its_only_endpoint_through_changes_of_leader(
     start: Start, tmp_path: Path

@@ -102,7 +102,6 @@ def test_a_forgotten_flag_is_refused_while_the_new_members_have_a_leader(start: 
     assert len(forced.client.members().members) == 1
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_paused", [True, False])
 def test_a_replica_takes_no_restored_voter_for_its_leader(
     start: Start, tmp_path: Path, is_paused: bool

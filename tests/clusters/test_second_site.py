@@ -19,7 +19,6 @@ SECONDS = 60
 BUMP = 1_000_000_000
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("has_crashed", [False, True], ids=["the replica runs", "the replica has crashed"])
 def test_a_second_site_continues_from_its_replica_and_the_first_returns(
     start: Start, has_crashed: bool

@@ -7,7 +7,6 @@ import threading
 from pathlib import Path
 
 import grpc
-import pytest
 
 from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest, TxnResponse
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
@@ -116,7 +115,6 @@ class Puts:
             assert self._news.wait_for(lambda: self._count >= wanted, 20), self.trouble
 
 
-@pytest.mark.long
 def test_two_followers_are_sent_snapshots_at_once(mixture: str, start: Start) -> None:
     cluster = start(mixture, 5, **LIMITS)
     leader = cluster.leader()
@@ -135,7 +133,6 @@ def test_two_followers_are_sent_snapshots_at_once(mixture: str, start: Start) ->
     assert all(member.output.wait("applied snapshot") for member in behind)
 
 
-@pytest.mark.long
 def test_a_follower_that_takes_its_snapshot_slowly_holds_nobody_up(mixture: str, start: Start) -> None:
     cluster = start(mixture, 3, proxied=True, **LIMITS)
     assert cluster.network is not None

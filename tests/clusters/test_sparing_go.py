@@ -48,7 +48,6 @@ def restart_as(cluster: Cluster, member: Member, kind: str) -> None:
     cluster.restart(member, kind)
 
 
-@pytest.mark.long
 def test_go_members_compute_no_hash_during_a_trial_a_migration_and_the_way_back(start: Start) -> None:
     cluster = start([GO], 3, unsafe_no_fsync=True, strict_reconfig_check=False)
     first, second, third = cluster.members
@@ -73,7 +72,6 @@ def test_go_members_compute_no_hash_during_a_trial_a_migration_and_the_way_back(
     cluster.same_hashes()
 
 
-@pytest.mark.long
 def test_a_shadow_that_may_not_read_compares_the_hashes_that_go_has_cached(start: Start) -> None:
     cluster = start([GO], 1, unsafe_no_fsync=True, bcrypt_cost=4)
     [go] = cluster.members
@@ -127,7 +125,6 @@ def test_a_shadow_finds_a_difference_by_reading_keys_with_its_peer_certificate(
     assert hashes_by_go(cluster) == 0
 
 
-@pytest.mark.long
 def test_healing_makes_no_go_member_hash(start: Start) -> None:
     cluster = start([OURS, GO, OURS], 3, unsafe_no_fsync=True)
     healer, go, victim = cluster.members

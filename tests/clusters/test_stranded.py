@@ -157,7 +157,6 @@ def next_event(watch: subprocess.Popen[bytes]) -> bytes:
     return b"".join(islice(watch.stdout, 3))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("release", ["35", "36", "37"])
 def test_the_go_client_repeats_every_call_elsewhere(scene: Scene, release: str) -> None:
     """Its repeating a write depends on the text of the error, which no release promises."""
@@ -221,7 +220,6 @@ def test_calls_through_our_proxy_move_on(scene: Scene, earlier: Earlier) -> None
     assert [client.get("proxied").version for _ in scene.urls] == [6] * 3
 
 
-@pytest.mark.long
 def test_our_proxy_with_one_endpoint_gives_the_answers_of_etcd(scene: Scene, earlier: Earlier) -> None:
     token = earlier.at_victim.auth.token()
     with grpc.insecure_channel(earlier.proxy_of_victim) as channel:

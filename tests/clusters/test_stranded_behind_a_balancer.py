@@ -88,7 +88,6 @@ def next_value(watch: subprocess.Popen[bytes]) -> bytes:
     return watch.stdout.readline().rstrip()
 
 
-@pytest.mark.long
 def test_a_watch_goes_on_unless_it_is_told_that_there_is_no_leader(scene: Scene) -> None:
     """etcdctl requires a leader. Go's proxy does not pass that on."""
     direct, proxied = scene.watches

@@ -18,7 +18,6 @@ KINDS = ("configmaps", "secrets", "serviceaccounts", "endpoints", "limitranges",
 NAMES = ("a", "b", "c")
 
 
-@pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_requests_and_watches_go_on_while_a_disk_hangs(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, [OURS] * 3, unsafe_no_fsync=True)

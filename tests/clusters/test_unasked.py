@@ -84,7 +84,6 @@ def make_room(cluster: Cluster) -> None:
     client.ask("KV/Compact", CompactionRequest(revision=revision, physical=True), CompactionResponse)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kinds", [[OURS], [OURS, GO]], ids=["ours", "mixed"])
 def test_a_full_database_is_recovered_manually(start: Start, kinds: list[str]) -> None:
     cluster = start(kinds, 3, quota_backend_bytes=QUOTA, strict_reconfig_check="false")
@@ -142,7 +141,6 @@ def test_an_alarm_is_kept_while_there_is_no_room(start: Start) -> None:
     assert alarms(member) == {cluster.id_of(member)}
 
 
-@pytest.mark.long
 def test_learners_are_promoted_automatically(start: Start) -> None:
     cluster = start(
         [OURS],
@@ -168,7 +166,6 @@ def test_learners_stay_learners_unless_the_operator_wants_it(start: Start) -> No
     assert learner.client.status().isLearner
 
 
-@pytest.mark.long
 def test_members_compact_by_size_and_defragment_beside_a_go_member(start: Start) -> None:
     cluster = start([OURS, OURS, GO], 3)
     ours = cluster.members[:2]

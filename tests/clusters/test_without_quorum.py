@@ -76,7 +76,6 @@ def test_requests_fail_in_time_and_serializable_reads_go_on(mixture: str, start:
     cluster.same_hashes()
 
 
-@pytest.mark.long
 def test_the_list_of_members_fails_in_time_and_its_serializable_form_goes_on(
     mixture: str, start: Start
 ) -> None:
@@ -122,7 +121,6 @@ def test_calls_that_require_a_leader_end_when_there_is_none(mixture: str, start:
         assert told == NO_LEADER, "a request that had waited would have timed out"
 
 
-@pytest.mark.long
 def test_a_write_that_never_met_a_leader_gets_the_error_that_go_clients_retry(
     mixture: str, start: Start
 ) -> None:

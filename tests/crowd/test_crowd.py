@@ -21,7 +21,6 @@ SEEDS = {
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS.keys())
 @pytest.mark.clusters
 def test_pyetcd_serves_a_crowd_that_go_etcd_serves(seed: int, tmp_path: Path) -> None:

@@ -18,7 +18,6 @@ CONNECTIONS = 300
 LIMIT_MIB = 256 + BUDGET_MIB * 3 // 2 + CONNECTIONS // 2
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("seed", "role"), [(23, "put-burst"), (16, "list-burst")])
 def test_a_member_serves_a_crowd_under_the_documented_limit(seed, role, tmp_path):
     plan = Plan(seed, members=1, lanes=3, budget_mib=BUDGET_MIB, load_mib=512)

@@ -100,7 +100,6 @@ def programs(commands: dict[str, list[str | Path]], cluster: Cluster, tmp_path: 
         yield started
 
 
-@pytest.mark.long
 def test_they_outlast_a_cut_of_each_member(cluster: Cluster, programs: Programs) -> None:
     for member in cluster.members:
         cluster.isolate(member, State.STALLED)
@@ -110,7 +109,6 @@ def test_they_outlast_a_cut_of_each_member(cluster: Cluster, programs: Programs)
     programs.pass_jobs()  # a late copy of a write would show here
 
 
-@pytest.mark.long
 def test_they_outlast_a_freeze_of_each_member(cluster: Cluster, programs: Programs) -> None:
     for member in cluster.members:
         member.freeze()

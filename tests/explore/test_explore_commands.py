@@ -48,7 +48,6 @@ def test_a_ttl_takes_days(client: Client, ctl: Etcdctl) -> None:
     assert client.leases.info(client.get("k").lease).granted_ttl == 7 * 86400
 
 
-@pytest.mark.long
 def test_revert_restores_a_prefix_and_can_be_undone(client: Client, ctl: Etcdctl) -> None:
     past = {b"a/%03d" % number: b"old" for number in range(300)} | {b"a/k8s": CONFIG_MAP}
     revert = ("revert", "a/", f"--to-revision={fill(client, past)}")
@@ -111,7 +110,6 @@ def test_bad_arguments_are_refused(tmp_path: Path, line: str, cause: str) -> Non
     assert cause in ran.err.decode()
 
 
-@pytest.mark.long
 def test_revert_reads_a_compacted_revision_from_the_archive(tmp_path: Path) -> None:
     place = tmp_path / "archive"
     with (
@@ -135,7 +133,6 @@ def test_revert_reads_a_compacted_revision_from_the_archive(tmp_path: Path) -> N
         assert contents(client) == {b"a/1": b"old", b"b": b"old"}
 
 
-@pytest.mark.long
 def test_revert_waits_until_the_archive_has_the_time(tmp_path: Path) -> None:
     with (
         closing(Etcd(tmp_path, archive=tmp_path / "archive", archive_interval="3s")) as server,

@@ -57,7 +57,6 @@ def test_partial_rights_apply_within_a_namespace(server: Etcd) -> None:
         assert [entry.key for entry in explore.list_keys(bob, b"", separator=b"").entries] == [b"a/1", b"z"]
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("partial")
 @pytest.mark.parametrize("command", [["keys"], ["keys", "-w", "json"], ["space"], ["space", "-w", "json"]])
 def test_a_command_that_shows_only_a_part_fails(server: Etcd, command: list[str]) -> None:

@@ -26,7 +26,6 @@ def test_a_target_passes_its_seeds_and_what_once_failed(name: str) -> None:
         within_memory(target, stretched(data))
 
 
-@pytest.mark.long
 def test_the_fuzzer_starts_and_sees_the_branches_of_the_product() -> None:
     if find_spec("atheris") is None:
         missing("atheris", "atheris is missing: PyPI has it for Linux on x86-64, up to Python 3.14")

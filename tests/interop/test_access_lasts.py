@@ -71,7 +71,6 @@ def streams(server: Etcd) -> int:
         return watch_streams(answer.read().decode())
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("watching", "is_proxied"),

@@ -71,7 +71,6 @@ def run(etcdctl: Path, *arguments: object, timeout: str = "2s") -> tuple[int, st
     return done.returncode, done.stdout
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("etcdctl", [OURS, REAL], ids=["ours", "real"])
 def test_with_authority_certificate_and_key_it_is_let_in_and_else_it_is_not(
@@ -105,7 +104,6 @@ def test_a_certificate_the_member_made_may_be_named_as_its_authority(
     assert run(etcdctl, where, "put", "k", "v", timeout="1s")[0] != 0
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_top_sees_all_with_certificates_and_says_what_it_lacks_without(
     server: TlsServer, authority: Authority

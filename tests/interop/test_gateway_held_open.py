@@ -60,7 +60,6 @@ class Open:
         self._socket.close()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("path", ["/v3/lease/keepalive", "/v3beta/lease/keepalive"])
 def test_a_lease_lives_as_long_as_one_open_request_renews_it(etcd: Etcd, path: str) -> None:
     grant(etcd, 600, 77)

@@ -154,7 +154,6 @@ def lock_holder(etcd: Etcd) -> str:
     return kvs[0].value.decode() if kvs else ""
 
 
-@pytest.mark.long
 @pytest.mark.timeout(REAL_SECONDS)
 def test_a_real_patroni_elects_a_leader_and_fails_over(etcd: Etcd, nodes: Nodes) -> None:
     first = nodes.leading()
@@ -196,7 +195,6 @@ def continue_at_a_second_site(etcd: Etcd) -> None:
     etcd.start()
 
 
-@pytest.mark.long
 @pytest.mark.timeout(REAL_SECONDS)
 def test_a_real_patroni_with_a_password_continues_at_a_second_site(etcd: Etcd) -> None:
     need_programs()

@@ -118,7 +118,6 @@ def test_a_random_sequence_about_users_is_answered_alike(
     twins.ask_as(None, AuthStatusRequest())
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("keys", [1, 2, 3, 5, 8, 12, 30])
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEQUENCES))
 def test_permissions_that_begin_at_one_key_keep_the_same_order(pool: Pool, keys: int, seed: int) -> None:

@@ -154,7 +154,6 @@ def reasons(text: str) -> list[str]:
     return found
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("method", METHODS)
 def test_either_takes_the_tokens_of_the_other_and_its_own(files: Files, start: Start, method: str) -> None:
     twins = start(files.signing(method))
@@ -376,7 +375,6 @@ def refused(executable: Path, directory: Path, auth_token: str) -> tuple[int, st
     return code, last["error"]
 
 
-@pytest.mark.long
 def test_options_that_cannot_be_used_are_refused_in_the_same_words(
     files: Files, mainetcd: Path, tmp_path: Path
 ) -> None:

@@ -178,7 +178,6 @@ def test_revocation_counts_on_split_listeners_too(
     ] * 2
 
 
-@pytest.mark.long
 def test_a_caller_that_does_not_finish_a_handshake_is_turned_away_after_ten_seconds(
     both: Both, authority: Authority
 ) -> None:

@@ -111,7 +111,6 @@ def pair(files: Path, prefix: str, certificate: str, key: str) -> list[str]:
     return [f"--{prefix}{flag}={files / name}" for flag, name in named.items() if name]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("certificate", "key"), PAIRS)
 def test_a_pair_of_clients_urls_that_cannot_be_used(
     mainetcd: Path, files: Path, tmp_path: Path, certificate: str, key: str
@@ -140,7 +139,6 @@ def test_a_pair_of_peers_urls_that_cannot_be_used(
     assert [line[1] for line in ours] == ["creating peer listener failed", "discovery failed"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("secured", ["clients", "peers"])
 @pytest.mark.parametrize("name", ["none", "bad.pem", "."])
 def test_authorities_that_cannot_be_used(

@@ -299,7 +299,6 @@ def test_locks_go_to_those_who_wait_in_the_order_in_which_they_came(both: Both) 
     both.same(take_turns)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("how", ["cancel", "deadline", "disconnect"])
 @pytest.mark.parametrize("request_type", [LockRequest, CampaignRequest])
 def test_a_caller_that_stops_waiting_leaves_no_key(

@@ -4,14 +4,11 @@ import time
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from pyetcd import connect
 from pyetcd.member.upkeep.compactor import SIZE_CHECK_SECONDS
 from tests.interop.servers import Etcd
 
 
-@pytest.mark.long
 def test_a_stalled_snapshot_does_not_cost_the_history_that_fits(tmp_path: Path) -> None:
     with closing(Etcd(tmp_path, unsafe_no_fsync="true")) as server:
         revisions = [server.put(b"a", bytes(1_000_000)) for _ in range(60)]

@@ -165,7 +165,6 @@ def test_a_clients_trace_is_continued_whatever_the_sampling_rate(
     assert outer.start_time_unix_nano < outer.end_time_unix_nano
 
 
-@pytest.mark.long
 def test_a_collector_that_is_not_there_is_a_line_in_the_log_and_no_more(tmp_path: Path) -> None:
     options = {
         "enable-distributed-tracing": "true",

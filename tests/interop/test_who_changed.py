@@ -143,7 +143,6 @@ def test_a_revert_by_user_undoes_only_that_users_changes(teams: Teams) -> None:
     assert "is only for `--history`" in teams.ctl("get", "/app/r/", code=128)
 
 
-@pytest.mark.long
 def test_our_leader_marks_an_expiry_that_go_etcd_applies_and_tells_its_timeline(tmp_path: Path) -> None:
     flags = {"bcrypt_cost": 4, "unsafe_no_fsync": True}
     archive = {"archive": tmp_path / "archive", "archive_interval": "100ms"}

@@ -70,7 +70,6 @@ def after_power_cuts(files: RecordingFiles, left: Path) -> Iterator[tuple[int, i
                 shutil.rmtree(left)
 
 
-@pytest.mark.long
 @everywhere
 def test_a_serving_member_defragments_and_cuts_its_log(
     kind: type[RecordingFiles], data: DataDir, tmp_path: Path

@@ -120,7 +120,6 @@ def test_a_mutant_meets_the_quickest_steps_that_reach_it() -> None:
     assert list(trials.within(5, trials.reaching(mutant, steps))) == ["quick", "slow"]
 
 
-@pytest.mark.long
 def test_only_a_failure_that_the_mutant_causes_kills_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

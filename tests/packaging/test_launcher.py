@@ -86,7 +86,6 @@ def member(folder: Path, cwd: Path, **options: Any) -> Iterator[tuple[subprocess
             process.kill()
 
 
-@pytest.mark.long
 def test_a_member_is_a_program_named_etcd_whatever_surrounds_it(programs: Path, tmp_path: Path) -> None:
     for name in ("queue", "os", "encodings", "sitecustomize", "pyetcd"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('not meant for etcd')")
@@ -155,7 +154,6 @@ def test_an_executable_copied_alone_prints_its_remedy(unpacked: Path, tmp_path: 
     assert output(copied, "version").startswith("etcdctl version")
 
 
-@pytest.mark.long
 def test_upgrades_keep_the_running_and_the_previous_version(unpacked: Path, tmp_path: Path) -> None:
     prefix = tmp_path / "a prefix"
 

@@ -83,7 +83,6 @@ def test_promtool_accepts_the_rule_file() -> None:
     subprocess.run(["promtool", "check", "rules", RULES], check=True, timeout=SECONDS)
 
 
-@pytest.mark.long
 def test_every_rule_runs_on_series_that_exist_and_a_full_prefix_sets_off_its_alerts(
     ask: Ask, member: testing.Server
 ) -> None:

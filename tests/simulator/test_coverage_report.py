@@ -154,7 +154,6 @@ def test_the_table_fits_the_source() -> None:
     assert set(DECIDE_NOTHING) <= set(modules)
 
 
-@pytest.mark.long
 def test_runs_are_traced_beside_compiled_modules_and_go_on_after_a_violation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -43,7 +43,6 @@ def test_a_few_random_runs_break_no_rule() -> None:
     assert "3 runs" in simulate("--seeds=1-3", "--run-seconds=10", "--workers=1")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "seed", ["7", "28", "6", "10"], ids=["with faults", "with a careless operator", "drills", "slow disks"]
 )
@@ -53,7 +52,6 @@ def test_the_same_seed_gives_the_same_run(seed: str) -> None:
     assert first == simulate("--seed", seed, "--run-seconds", "5")
 
 
-@pytest.mark.long
 def test_compiled_and_interpreted_code_give_the_same_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -139,7 +139,6 @@ def serve(directory, surroundings):
         assert "::ffff:" not in member.log.read_text()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("surroundings", SURROUNDINGS.values(), ids=SURROUNDINGS)
 def test_a_cluster_serves_puts_a_watch_and_a_lease(tmp_path, surroundings):
     if surroundings.balancer:

@@ -60,7 +60,6 @@ def test_a_scope_that_does_not_exist_is_named(tmp_path: Path) -> None:
     assert "etcd_scope is 'day'" in run_of.stdout + run_of.stderr
 
 
-@pytest.mark.long
 @pytest.mark.clusters
 def test_the_factory_takes_flags_and_the_cluster_has_three_members_that_agree(tmp_path: Path) -> None:
     tests = """

@@ -343,7 +343,6 @@ def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: Hist
     assert restored_hash(history.location, tmp_path / "again", *chosen) == history.hashes[5]
 
 
-@pytest.mark.long
 def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
     history: History, tmp_path: Path
 ) -> None:

@@ -230,7 +230,6 @@ def test_a_server_gives_a_name_to_one_writer_and_lists_in_pages(bucket: str) -> 
     assert store.sizes("a/log") == dict.fromkeys(names, 4)
 
 
-@pytest.mark.long
 def test_a_wrong_key_or_a_missing_bucket_ends_a_tool_at_once(bucket: str, tmp_path: Path) -> None:
     wrong = {
         "AWS_SECRET_ACCESS_KEY": "wrong",

@@ -55,7 +55,6 @@ def first(trouble: str, times: int = 1) -> Callable[[str, str], str]:
     return lambda method, path: trouble if next(numbers) < times else ""
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("trouble", TROUBLES)
 def test_each_call_of_a_tool_outlasts_two_minutes_of_trouble(
     location: str, proxy: TroubledProxy, pauses: list[float], trouble: str
@@ -140,7 +139,6 @@ def test_of_several_writers_of_the_same_content_exactly_one_wins(tmp_path: Path,
     assert Counter(type(write.exception()) for write in writes) == {type(None): 1, Taken: 7}
 
 
-@pytest.mark.long
 def test_a_member_archives_and_is_restored_while_a_tenth_of_all_requests_fail(
     location: str, proxy: TroubledProxy, tmp_path: Path
 ) -> None:

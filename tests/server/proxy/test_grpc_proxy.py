@@ -227,7 +227,6 @@ def test_many_who_keep_a_lease_alive_all_get_answers(channel: grpc.Channel) -> N
     assert [each.TTL for each in gone] == [0]
 
 
-@pytest.mark.long
 def test_a_client_that_does_not_read_is_served_later_and_others_are_told(
     running: Proxy, channel: grpc.Channel
 ) -> None:

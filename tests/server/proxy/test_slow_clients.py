@@ -56,7 +56,6 @@ def channel(either: Server, tmp_path: Path) -> Iterator[Channel]:
         yield opened
 
 
-@pytest.mark.long
 def test_a_stalled_watcher_delays_no_other_and_misses_nothing(either: Server, channel: Channel) -> None:
     stalled, reading = channel.stream(WATCH), channel.stream(WATCH)
     watch(stalled, b"k")

@@ -355,7 +355,6 @@ def test_a_crash_at_any_moment_finds_index_and_data_of_one_transaction(tmp_path:
     assert seen == {0, 9, 18, 27, 36, 45, 54, 59}
 
 
-@pytest.mark.long
 def test_a_large_commit_is_built_in_short_slices(tmp_path: Path) -> None:
     """200,000 deletes of one request, 50,000 records in one hold: no slice is long, and all is one
     transaction."""

@@ -50,7 +50,6 @@ def shared_tab(browser: Browser, flags: list[str]) -> Iterator[Tab]:
         yield tab
 
 
-@pytest.mark.long
 def test_undo_reads_a_compacted_revision_from_the_archive(tab: Tab, root: Client) -> None:
     tab.visit("cluster")
     expect(tab.card("Archive")).to_contain_text("Statearchiving")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 
-import pytest
 from playwright.sync_api import expect
 
 from pyetcd import Client
@@ -21,7 +20,6 @@ def edit(tab: Tab, key: str, text: str) -> None:
     tab.field("Value").fill(text)
 
 
-@pytest.mark.long
 def test_going_back_to_before_a_deletion_covers_only_its_keys(tab: Tab, root: Client) -> None:
     carts = {b"cart:%d" % number: b"full" for number in range(150)}
     root.compact(fill(root, carts))

@@ -14,7 +14,6 @@ from tests.tools.ui.ui_harness import Ui
 pytestmark = [pytest.mark.clusters, pytest.mark.timeout(1000)]  # Go etcd may have to be built first
 
 
-@pytest.mark.long
 def test_members_that_only_their_peers_see_are_up_and_that_is_said_once(
     browser: Browser, tmp_path: Path
 ) -> None:

@@ -47,7 +47,6 @@ def each_view(tab: Tab, root: Client, text: str) -> Iterator[str]:
         yield view
 
 
-@pytest.mark.long
 def test_the_session_survives_a_reload_but_does_not_pass_to_another_browser(
     tab: Tab, browser: Browser
 ) -> None:
@@ -59,7 +58,6 @@ def test_the_session_survives_a_reload_but_does_not_pass_to_another_browser(
         other.sees("already used")
 
 
-@pytest.mark.long
 def test_more_tabs_than_the_browser_has_connections_all_follow_changes(
     browser: Browser, flags: list[str], root: Client
 ) -> None:
@@ -93,7 +91,6 @@ def test_markup_in_keys_and_values_stays_text(tab: Tab, root: Client) -> None:
         tab.main.evaluate("main => main.innerHTML = '<b>bold</b>'")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("scheme", "width"), [("dark", 360), ("light", 1280)])
 def test_every_view_has_labels_and_contrast_and_fits(tab: Tab, root: Client, scheme: str, width: int) -> None:
     tab.page.emulate_media(color_scheme=scheme)

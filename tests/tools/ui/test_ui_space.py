@@ -32,7 +32,6 @@ def in_use(client: Client) -> int:
     return client.maintenance.status().db_size_in_use
 
 
-@pytest.mark.long
 def test_space_reports_the_history_that_a_compaction_then_frees(kind: str, tmp_path: Path) -> None:
     with Cluster(tmp_path, [kind], unsafe_no_fsync=True, quota_backend_bytes=5_000_000) as cluster:
         url = cluster.members[0].client_url
@@ -69,7 +68,6 @@ def test_no_finding_mixes_the_figures_of_a_thorough_check_with_newer_ones(tmp_pa
             until(lambda: with_old_figures() == [], "the figures are gone", SECONDS)
 
 
-@pytest.mark.long
 @pytest.mark.clusters
 def test_a_defragmentation_right_after_the_compaction_frees_the_history_at_each_member(
     tmp_path: Path,

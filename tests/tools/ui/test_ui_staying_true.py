@@ -28,7 +28,6 @@ from tests.tools.ui.ui_harness import SECONDS, Ui
 IMPATIENT = "--command-timeout=5s"
 
 
-@pytest.mark.long
 def test_leases_follows_who_holds_a_lock(tab: Tab, root: Client) -> None:
     inner, outer = root.leases.grant(600), root.leases.grant(600)
     root.put(f"/db/users/{inner:x}", "", lease=inner)
@@ -80,7 +79,6 @@ def test_the_filter_of_changes_sees_whole_values_and_the_sidebar_leads_back(tab:
     expect(tab.rows).to_contain_text(["created/feed/a"])
 
 
-@pytest.mark.long
 def test_watching_the_same_prefix_again_ends_an_error(
     browser: Browser, flags: list[str], root: Client
 ) -> None:
@@ -165,7 +163,6 @@ def test_undo_reads_from_an_archive_in_a_bucket(browser: Browser, tmp_path: Path
         assert tab.errors == []
 
 
-@pytest.mark.long
 def test_an_import_that_loses_its_member_says_how_far_it_came(browser: Browser, tmp_path: Path) -> None:
     with (
         closing(Etcd(tmp_path, max_txn_ops=READS_MAX)) as member,  # the import then takes many requests
@@ -192,7 +189,6 @@ def test_an_import_that_loses_its_member_says_how_far_it_came(browser: Browser, 
         tab.sees(f"0 different, {client.count():,} same")
 
 
-@pytest.mark.long
 def test_a_tab_is_signed_out_when_another_process_takes_its_port(browser: Browser, tmp_path: Path) -> None:
     with (
         closing(Etcd(tmp_path)) as member,
@@ -216,7 +212,6 @@ def test_a_tab_is_signed_out_when_another_process_takes_its_port(browser: Browse
         assert first.errors == []
 
 
-@pytest.mark.long
 def test_a_tab_is_signed_out_when_another_cluster_takes_its_endpoint(
     browser: Browser, tmp_path: Path
 ) -> None:
@@ -243,7 +238,6 @@ def test_space_says_that_the_alarm_stops_writes(browser: Browser, tmp_path: Path
             expect(tab.main.get_by_role("alert")).to_contain_text("The alarm NOSPACE stops writes.")
 
 
-@pytest.mark.long
 @pytest.mark.clusters
 def test_a_stopped_endpoint_is_named_and_the_view_returns_with_it(
     browser: Browser, kind: str, tmp_path: Path
@@ -260,7 +254,6 @@ def test_a_stopped_endpoint_is_named_and_the_view_returns_with_it(
             tab.sees("There are no keys yet.")
 
 
-@pytest.mark.long
 @pytest.mark.clusters
 def test_a_user_with_a_password_sees_a_lost_quorum_saves_a_snapshot_and_gets_the_view_back(
     browser: Browser, kind: str, tmp_path: Path

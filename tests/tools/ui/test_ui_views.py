@@ -21,7 +21,6 @@ from tests.tools.ui.browser import Tab
 from tests.tools.ui.ui_harness import CONFIG_MAP, ETCDCTL, SECONDS, Ui, pod
 
 
-@pytest.mark.long
 def test_cluster_compacts_defragments_and_saves_a_snapshot(tab: Tab, root: Client) -> None:
     old = root.put("k", "old").revision
     root.put("k", "new")
@@ -54,7 +53,6 @@ def test_cluster_says_why_it_has_no_report(tab: Tab, kind: str) -> None:
         expect(tab.card(title)).to_contain_text(of_go if kind == GO else of_ours)
 
 
-@pytest.mark.long
 def test_an_edit_and_an_undo_outlast_the_loss_of_the_cluster(
     browser: Browser, kind: str, tmp_path: Path
 ) -> None:
@@ -96,7 +94,6 @@ def test_an_edit_and_an_undo_outlast_the_loss_of_the_cluster(
             assert undoing.errors == editing.errors == []
 
 
-@pytest.mark.long
 @pytest.mark.clusters
 def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
     browser: Browser, kind: str, tmp_path: Path
@@ -169,7 +166,6 @@ def test_a_replica_is_shown_as_such_and_not_offered_as_the_leader(browser: Brows
             expect(tab.row(replica.client_url)).not_to_contain_text("Make leader")
 
 
-@pytest.mark.long
 def test_the_page_the_doctor_and_top_name_the_hanging_disk_of_a_sole_member(
     browser: Browser, tmp_path: Path
 ) -> None:
@@ -385,7 +381,6 @@ def test_a_large_go_member_scans_its_history_only_on_request(tab: Tab, root: Cli
     root.compact(root.delete("ballast").revision, physical=True)
 
 
-@pytest.mark.long
 def test_changes_are_live_and_can_be_paused_and_filtered(tab: Tab, root: Client) -> None:
     tab.visit("changes", prefix="/live/")
     tab.sees("Live")
@@ -573,7 +568,6 @@ def test_import_writes_the_chosen_keys_unless_they_changed(tab: Tab, root: Clien
     assert [kv.text for kv in root.list()] == ["old", "new", "theirs", "new"]
 
 
-@pytest.mark.long
 def test_a_user_with_some_rights_sees_these_keys_and_a_word_about_the_rest(
     browser: Browser, flags: list[str], root: Client
 ) -> None:

@@ -227,7 +227,6 @@ def test_a_member_is_added_listed_updated_and_removed(stage: Stage, by: str, lea
     assert stage.both.same("member", "remove", f"{new.ID:x}", at).code == 1
 
 
-@pytest.mark.long
 def test_a_learner_that_has_caught_up_is_promoted(stage: Stage) -> None:
     rans = []
     for run in (stage.both.real, stage.both.ours):
@@ -271,7 +270,6 @@ def test_all_members_are_asked_in_the_order_of_the_list(
         stage.both.same("endpoint", command, everybody, *format, *hexadecimal)
 
 
-@pytest.mark.long
 def test_health_is_reported_as_it_becomes_known(stage: Stage) -> None:
     """Members who answer at once come before one who is waited for; among them their order is chance."""
     dead_first = f"--endpoints={DEAD},127.0.0.1:{stage.leader.port}"

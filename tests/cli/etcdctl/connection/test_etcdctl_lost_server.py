@@ -17,7 +17,6 @@ def member(tmp_path):
         yield cluster.members[0]
 
 
-@pytest.mark.long
 def test_the_release_of_a_lock_fails_if_the_server_answers_no_ping(member):
     with closing(Held(Etcdctl(f"127.0.0.1:{member.port}"))) as held:
         holder = held.open("lock", "l", "--ttl=300", "--keepalive-timeout=100ms")

@@ -230,7 +230,6 @@ limits: [{user: team, requests-per-second: 100}]
 """
 
 
-@pytest.mark.long
 @pytest.mark.timeout(BUILD_SECONDS)
 @pytest.mark.parametrize(("kind", "is_signed"), [("ours", False), ("ours", True), ("go", True)])
 def test_passwords_are_set_only_if_they_differ(tmp_path: Path, kind: str, is_signed: bool) -> None:

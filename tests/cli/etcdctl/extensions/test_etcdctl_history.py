@@ -110,7 +110,6 @@ def test_a_key_that_never_existed_has_no_history(key: Key) -> None:
     assert [record for record in key.records() if "revision" in record] == []
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_the_history_is_what_happened_as_far_as_it_is_kept(key: Key, seed: int) -> None:
     chance = random.Random(seed)

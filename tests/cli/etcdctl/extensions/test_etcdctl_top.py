@@ -298,7 +298,6 @@ def server(request: pytest.FixtureRequest) -> Etcdctl:
     return Etcdctl(f"127.0.0.1:{request.getfixturevalue('own').port}")
 
 
-@pytest.mark.long
 def test_one_view_goes_into_a_pipe(server: Etcdctl) -> None:
     process = server.open("top", "--once", "--interval=2s", "--depth=1")
     deadline = time.monotonic() + 10
@@ -475,7 +474,6 @@ def test_it_ends_at_once_while_nobody_answers() -> None:
         made.close()
 
 
-@pytest.mark.long
 def test_users_see_only_what_their_permissions_allow(tmp_path: Path) -> None:
     member = Etcd(tmp_path, bcrypt_cost=4)
     try:

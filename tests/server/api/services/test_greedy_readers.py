@@ -113,7 +113,6 @@ def listed(member):
     return RangeResponse.FromString(answer)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", GREEDY)
 def test_a_greedy_reader_stays_within_the_budget_and_others_still_get_a_larger_list(member, kind):
     path, request = GREEDY[kind]
@@ -247,7 +246,6 @@ def test_such_a_revision_is_one_message_of_a_websocket(emptied):
     assert_all_deletions(ParseDict(json.loads("".join(texts[1]))["result"], WatchResponse()))
 
 
-@pytest.mark.long
 def test_a_write_whose_unread_answer_is_overtaken_by_a_compaction_is_not_called_refused(tmp_path):
     with closing(Etcd(tmp_path, memory_budget_bytes=BUDGET)) as member:
         for number in range(KEYS):
