@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.client.errors import Compacted, FutureRevision, OutcomeUnknown
-from pyetcd.testing import Cluster, Server, cluster, process
+from pyetcd.testing import Cluster, Server, cluster, forking, process
 
 SECONDS = 60
 
@@ -149,9 +149,9 @@ def test_a_template_that_has_exited_is_replaced(etcd: Server) -> None:
 
 
 def test_members_start_on_systems_without_subreapers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(process, "_PR_GET_CHILD_SUBREAPER", -1)
+    monkeypatch.setattr(forking, "_PR_GET_CHILD_SUBREAPER", -1)
     with Server(tmp_path) as server:
-        assert b"run_member" in Path(f"/proc/{server.pid}/cmdline").read_bytes()
+        assert b"run_launch" in Path(f"/proc/{server.pid}/cmdline").read_bytes()
         assert server.client(timeout=SECONDS).put("k", "v").revision == 2
 
 

@@ -5,8 +5,8 @@
 
 `pytest_pyetcd` wraps this in fixtures. To run a member inside the test's own process, use `pyetcd.embed`.
 
-`server`, `clusters` and `process` run in the test's process, and import neither the member nor protobuf.
-`template` and `control` run in the member's process, and `channel` connects the two.
+`server`, `clusters`, `process` and `forking` run in the test's process, and import neither the member nor
+protobuf. `template` and `control` run in the member's process, and `channel` connects the two.
 Every wait has a deadline.
 """
 

@@ -1,37 +1,26 @@
 """Starts a member's process, and talks to it over a control connection.
 
-Imports take most of a member's start. So one *template* process imports the member once, and forks for
-each start. The test's own process never forks: it may have threads and patched modules.
-
-* Every member is a child of the test's process. The template orphans it, and this process adopts it. Systems
-  without Linux's child subreapers start a new interpreter for each member instead.
-* The template and the members exit when their connection closes, so they cannot outlive a killed test run.
+The member exits when that connection closes, so it cannot outlive a killed test run.
 """
 
 from __future__ import annotations
 
-import atexit
-import ctypes
 import itertools
 import os
 import signal
-import socket
-import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
-from multiprocessing.connection import Connection
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
-from pyetcd.testing.channel import OPENED, PID, POLL_SECONDS, Launch
+from pyetcd.testing.channel import OPENED, POLL_SECONDS, Launch
+from pyetcd.testing.forking import Template
 
 LINES_KEPT: Final = 500
 _LOG_BYTES_MAX: Final = 4 << 20
-_IMPORT_SECONDS: Final = 120.0
-_PR_SET_CHILD_SUBREAPER: Final = 36
-_PR_GET_CHILD_SUBREAPER: Final = 37
+_RUN_MEMBER: Final = "pyetcd.testing.template:run_member"
 
 
 class NotReady(Exception):
@@ -52,21 +41,14 @@ class Process:
         self._tags: Final = itertools.count()
         self._lock: Final = threading.RLock()
         self._has_exited = False
-        ours, theirs = socket.socketpair()
-        for end in (ours, theirs):
-            end.setblocking(True)  # whatever the program's default timeout is
-        self._control: Final = Connection(ours.detach())
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
+        launch = Launch(_RUN_MEMBER, [cut_off], ["etcd", *arguments], environment, os.getcwd())
         try:
-            with theirs:
-                _template.start_member(theirs.fileno(), self._output.fileno())
-            self._control.send(Launch(arguments, environment, os.getcwd(), cut_off))
-            pid = self.expect(PID, _IMPORT_SECONDS)
-        except (OSError, NoAnswer) as error:
-            self._close()
-            raise NotReady(f"etcd could not be started: {error}; it printed:\n{self.log()}") from error
-        assert isinstance(pid, int)
-        self.pid: Final = pid
+            self.pid, self._control = _template.start(launch, self._output.fileno())
+        except (OSError, EOFError) as error:
+            with self._output:
+                why = str(error) or "it has exited"
+                raise NotReady(f"etcd could not be started: {why}; it printed:\n{self.log()}") from error
         _running.add(self)
 
     @property
@@ -129,70 +111,5 @@ class Process:
         _running.discard(self)
 
 
-class _Template:
-    """The connection to the template process, which starts on first use."""
-
-    def __init__(self) -> None:
-        self._socket: socket.socket | None = None
-        self._lock = threading.Lock()
-
-    def start_member(self, control: int, output: int) -> None:
-        with self._lock, _adopting_orphans() as adopts:
-            if not adopts:
-                _spawn("run_member", control, output)
-                return
-            try:
-                self._fork(control, output)
-            except ConnectionError:  # the template has died, for example of a Ctrl-C in the debugger
-                self._fork(control, output)
-
-    def _fork(self, control: int, output: int) -> None:
-        try:
-            if self._socket is None:
-                self._socket, theirs = socket.socketpair()
-                self._socket.settimeout(_IMPORT_SECONDS)
-                with theirs:
-                    theirs.setblocking(True)  # whatever the program's default timeout is
-                    _spawn("fork_members", theirs.fileno(), output)
-            socket.send_fds(self._socket, [b"."], [control, output])
-            if not self._socket.recv(1):
-                raise ConnectionError("the template process has exited")
-        except BaseException:
-            self.close()
-            raise
-
-    def close(self) -> None:
-        if self._socket is not None:
-            self._socket.close()
-            self._socket = None
-
-    def forked(self) -> None:
-        """Forget the parent's template. This process could not adopt its members."""
-        self._lock = threading.Lock()
-        self.close()
-
-
-def _spawn(function: str, connection: int, output: int) -> None:
-    """Run a function of `template` in a new interpreter, with the connection as its standard input."""
-    program = f"import gc; gc.disable(); from pyetcd.testing import template; template.{function}()"
-    streams = [(os.POSIX_SPAWN_DUP2, fd, number) for number, fd in enumerate((connection, output, output))]
-    os.posix_spawn(sys.executable, [sys.executable, "-P", "-c", program], os.environ, file_actions=streams)
-
-
-@contextmanager
-def _adopting_orphans() -> Iterator[bool]:
-    """Become the parent of descendants that are orphaned within the block. Yield whether that works here."""
-    libc, before = ctypes.CDLL(None), ctypes.c_int()
-    if sys.platform != "linux" or libc.prctl(_PR_GET_CHILD_SUBREAPER, ctypes.byref(before)) != 0:
-        yield False
-        return
-    try:
-        yield libc.prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(1)) == 0
-    finally:
-        libc.prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(before.value))
-
-
 _running: Final[set[Process]] = set()  # keeps a member alive when its `Server` is dropped
-_template: Final = _Template()
-os.register_at_fork(after_in_child=_template.forked)
-atexit.register(_template.close)
+_template: Final = Template()
