@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.servers import ETCD, Etcd
+from tests.interop.servers import ETCD, InstalledEtcd
 from tests.support.missing import missing
 from tests.support.ports import free_port
 from tests.support.waiting import until
@@ -19,7 +19,7 @@ from tests.support.waiting import until
 NOT_LISTENED_FOR = ("USR1", "USR2", "ALRM", "VTALRM", "XCPU", "IO", "PWR", "RTMIN", "RTMAX")
 
 
-def wait_until_idle(server: Etcd) -> None:
+def wait_until_idle(server: InstalledEtcd) -> None:
     """Python's dump of the stacks takes no lock, and may crash on that of a running thread."""
 
     def is_idle() -> bool:
@@ -42,7 +42,7 @@ def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
     for name in ("queue", "json", "google"):
         (others / f"{name}.py").write_text("raise ImportError('not meant for etcd')")
     monkeypatch.setenv("PYTHONPATH", str(others))
-    server = Etcd(tmp_path)
+    server = InstalledEtcd(tmp_path)
     try:
         process = Path("/proc") / str(server.process.pid)
         assert (process / "comm").read_text() == "etcd\n"
@@ -54,14 +54,13 @@ def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
         wait_until_idle(server)
         server.process.send_signal(signal.SIGQUIT)
         assert server.process.wait(20) == -signal.SIGQUIT
-        server.printed.end()
         assert "most recent call first" in server.printed.text(), "where each thread was"
     finally:
         server.close()
 
 
 def test_a_page_that_the_disk_cannot_read_ends_it_with_the_stack_of_one_thread(tmp_path: Path) -> None:
-    server = Etcd(tmp_path)
+    server = InstalledEtcd(tmp_path)
     try:
         wait_until_idle(server)
         assert server.stop(signal.SIGBUS) == -signal.SIGBUS
@@ -74,9 +73,9 @@ def test_a_page_that_the_disk_cannot_read_ends_it_with_the_stack_of_one_thread(t
 
 
 def test_a_start_waits_for_the_process_that_still_has_the_data(tmp_path: Path) -> None:
-    old = Etcd(tmp_path)
-    made: list[Etcd] = []
-    starting = threading.Thread(target=lambda: made.append(Etcd(tmp_path)))
+    old = InstalledEtcd(tmp_path)
+    made: list[InstalledEtcd] = []
+    starting = threading.Thread(target=lambda: made.append(InstalledEtcd(tmp_path)))
     try:
         old.put(b"k", b"v")
         starting.start()

@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from tests.clusters.cluster import until
-from tests.clusters.members import STOP_SECONDS
 from tests.support.conda_programs import conda_program
 from tests.support.ports import free_port
+from tests.support.processes import STOP_SECONDS
 
 READY_SECONDS = 120.0
 TOKEN = "secret"

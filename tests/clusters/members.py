@@ -4,18 +4,14 @@ Unlike a server of `tests.interop.servers`, it exists before it starts, and its 
 
 Rules that hold here:
 
-* Nothing waits without a deadline: a thread reads what the process prints, waiters are woken by its lines.
 * Everything a member ever printed is appended to one log file, whose path stands in every failure.
 * A member keeps its name, its ports and its data directory over restarts, whichever executable serves them.
 """
 
 from __future__ import annotations
 
-import os
 import shutil
 import signal
-import subprocess
-import threading
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -23,61 +19,7 @@ from tests.clusters.programs import executable
 from tests.clusters.rpc import Client
 from tests.support.cluster_stage import need_mark
 from tests.support.ports import free_port
-
-READY = "ready to serve client requests"
-READY_SECONDS = 120.0
-STOP_SECONDS = 20.0
-LINE_SECONDS = 20.0
-
-
-def freeze(process: subprocess.Popen[str]) -> None:
-    """Send SIGSTOP, and wait until all threads have stopped. Until then they may still answer a request."""
-    process.send_signal(signal.SIGSTOP)
-    os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
-
-
-class Output:
-    """Collects the output of one run of a process, for waiters and for the log file."""
-
-    def __init__(self, process: subprocess.Popen[str], log: Path) -> None:
-        self._lines: list[str] = []
-        self._ended = False
-        self._changed = threading.Condition()
-        self._thread = threading.Thread(target=self._read, args=(process, log), daemon=True)
-        self._thread.start()
-
-    def _read(self, process: subprocess.Popen[str], log: Path) -> None:
-        assert process.stdout is not None
-        with process.stdout as lines, log.open("a") as file:
-            for line in lines:
-                file.write(line)
-                file.flush()
-                with self._changed:
-                    self._lines.append(line)
-                    self._changed.notify_all()
-        with self._changed:
-            self._ended = True
-            self._changed.notify_all()
-
-    def has(self, text: str) -> bool:
-        """Whether such a line has been read yet. A line may follow its response, so `wait` to expect one."""
-        with self._changed:
-            return any(text in line for line in self._lines)
-
-    def count(self, text: str) -> int:
-        with self._changed:
-            return sum(text in line for line in self._lines)
-
-    def wait(self, text: str, seconds: float = LINE_SECONDS, *, unless: str | None = None) -> bool:
-        """True once a line has `text`; False if the time-out, the exit or a line with `unless` is first."""
-        with self._changed:
-            self._changed.wait_for(
-                lambda: self._ended or self.has(text) or (unless is not None and self.has(unless)), seconds
-            )
-            return self.has(text)
-
-    def end(self) -> None:
-        self._thread.join(STOP_SECONDS)
+from tests.support.processes import READY, READY_SECONDS, STOP_SECONDS, Process, freeze
 
 
 class Member:
@@ -100,7 +42,7 @@ class Member:
         self.flags = dict(flags)
         self.variables: dict[str, str] = {}  # added to its environment
         self.before: list[str] = []  # a command that runs it
-        self.process: subprocess.Popen[str] | None = None
+        self.process: Process | None = None
         self.client = Client(f"127.0.0.1:{self.port}")
         self._frozen = False
 
@@ -134,22 +76,15 @@ class Member:
             "initial-cluster-state": state,
             **self.flags,
         }
-        self.process = subprocess.Popen(
-            [
-                *self.before,
-                str(executable(self.kind)),
-                *(f"--{name}={value}" for name, value in flags.items()),
-            ],
-            cwd=self.directory,  # where the sockets of Unix peer URLs lie, as etcd resolves them
-            env={name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
-            | self.variables,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            errors="replace",
-        )
+        command = [
+            *self.before,
+            executable(self.kind),
+            *(f"--{name}={value}" for name, value in flags.items()),
+        ]
+        # The sockets of Unix peer URLs lie in the working directory, as etcd resolves them.
+        self.process = Process(command, self.log, directory=self.directory, variables=self.variables)
+        self.output = self.process.output
         self._frozen = False
-        self.output = Output(self.process, self.log)
         self.client.reconnect()
 
     def wait_ready(self, seconds: float = READY_SECONDS) -> None:
@@ -177,12 +112,7 @@ class Member:
 
     def wait_end(self, seconds: float = STOP_SECONDS) -> int:
         assert self.process is not None
-        try:
-            code = self.process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            raise AssertionError(f"{self!r} still runs after {seconds} s\n{self.log_end()}") from None
-        self.output.end()
-        return code
+        return self.process.wait(seconds)
 
     def freeze(self) -> None:
         """SIGSTOP: connections stay open and nobody answers."""

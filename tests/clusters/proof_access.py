@@ -14,9 +14,10 @@ from tests.clusters.conftest import BUILD_SECONDS
 from tests.clusters.kube_apiserver import ApiServer, Informer
 from tests.clusters.libraries.installing import install_jetcd
 from tests.interop.changes_of_others import change_others, enable, watch_streams
-from tests.interop.servers import Etcd, Printed
+from tests.interop.servers import Etcd
 from tests.support.certificates import Authority
 from tests.support.ports import free_port
+from tests.support.processes import Output
 from tests.support.waiting import HANG_SECONDS, until
 
 pytestmark = pytest.mark.timeout(BUILD_SECONDS)
@@ -52,7 +53,7 @@ def test_jetcd_keeps_its_stream_and_resumes_after_its_password_is_set_again(
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         process = stack.enter_context(subprocess.Popen([*jetcd, server.client_url, "ann"], **pipes))
         stack.callback(process.kill)
-        printed = Printed(process)
+        printed = Output(process.stdout)
         print("watch watched", file=process.stdin, flush=True)
         arrives("before")
         change_others(root)

@@ -7,19 +7,14 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import grpc
-from google.protobuf.message import Message
-
-from tests.crash.crash_fork import ForkedProcess, Prepare
-from tests.interop.servers import CHANNEL_OPTIONS, READY_SECONDS, STOP_SECONDS, Etcd, Printed, free_port
+from tests.interop.servers import Etcd, free_port
 
 ROUNDS = int(os.environ.get("CRASH_ROUNDS", "1"))  # multiplies the number of rounds
 SEED = int(os.environ.get("CRASH_SEED", "20"))
-CALL_SECONDS = 60.0
 REFUSAL_SECONDS = 10.0  # "within seconds"; generous, since the machine may be busy
 
 
@@ -53,69 +48,30 @@ class Crashable(Etcd):
         self.data = data or directory / "data"
         self.flags = {name.replace("_", "-"): str(value) for name, value in flags.items()}
         self.port, self.peer_port = free_port(), free_port()
-        self._forked = forked
-        self._started = False
+        self.is_real = not forked
 
     def command(self) -> list[str]:
         command = super().command()
         return [f"--data-dir={self.data}" if part.startswith("--data-dir=") else part for part in command]
 
-    def start(self, prepare: Prepare | None = None, *values: object) -> None:
-        self.begin(prepare, *values)
-        if not self.printed.wait_ready(READY_SECONDS):
-            self.end()
-            raise AssertionError(f"not ready:\n{self.printed.text()}")
-        self.channel = grpc.insecure_channel(f"127.0.0.1:{self.port}", options=CHANNEL_OPTIONS)
-
-    def begin(self, prepare: Prepare | None = None, *values: object) -> None:
-        """Start the process without waiting for it."""
-        command = [*self.command(), *(f"--{name}={value}" for name, value in self.flags.items())]
-        self.process: subprocess.Popen[str] | ForkedProcess
-        if self._forked:
-            self.process = ForkedProcess(command, prepare, *values)
-        else:
-            assert prepare is None, "only a forked process can be prepared"
-            self.process = subprocess.Popen(
-                command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
-            )
-        self.printed = Printed(self.process)
-        self._started = True
-
-    def refused(self, prepare: Prepare | None = None, *values: object) -> Refusal:
+    def refused(self, prepare: Callable[[], object] | None = None) -> Refusal:
         """Make a start that is expected to fail, and return its outcome."""
-        self.begin(prepare, *values)
+        self.begin(prepare)
         return self.ending(REFUSAL_SECONDS)
 
     def ending(self, seconds: float) -> Refusal:
         """Wait for the process to exit by itself."""
-        try:
-            code = self.process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            self.end()
-            raise AssertionError(f"still there after {seconds} s:\n{self.printed.text()}") from None
-        self.printed.end()
+        code = self.process.wait(seconds)
         text = self.printed.text()
         lines = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
         assert "Traceback" not in text, text
         return Refusal(code, lines, text)
 
-    def call(self, path: str, request: Message, response: type[Message]) -> Message:
-        """Make a unary call such as "KV/Range". The timeout is generous, because the machine may be busy."""
-        method = self.channel.unary_unary(
-            f"/etcdserverpb.{path}",
-            request_serializer=lambda message: message.SerializeToString(),
-            response_deserializer=response.FromString,
-        )
-        answer: Message = method(request, timeout=CALL_SECONDS)
-        return answer
-
     def end(self) -> None:
-        self.process.kill()
-        self.process.wait(STOP_SECONDS)
-        self.printed.end()
+        self.process.end()
 
     def close(self) -> None:
-        if self._started and self.process.poll() is None:
+        if hasattr(self, "process"):
             self.end()
 
     def refuses(self, *words: str) -> Refusal:

@@ -22,8 +22,8 @@ import pytest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest, TxnResponse
 from tests.crash.crash_member import Crashable
 from tests.crash.crash_seed import Seed, keys_of
-from tests.interop.servers import READY_SECONDS
 from tests.support.missing import missing
+from tests.support.processes import READY, READY_SECONDS
 
 ROOM = 32 << 20  # of the small disk
 VALUE = b"v" * 100_000
@@ -164,7 +164,7 @@ def test_a_disk_that_others_fill_ends_the_member_and_once_they_are_gone_everythi
         written = put_until_it_ends(member, value, upto=20_000)
     # As long as there is room in the files it has, it may well start again.
     member.begin(small_segments, 1 << 20)
-    if member.printed.wait_ready(READY_SECONDS):
+    if member.printed.wait(READY, READY_SECONDS):
         try:
             is_there(member, written)
             member.process.send_signal(signal.SIGTERM)

@@ -37,6 +37,7 @@ from tests.crash.crash_load import Ledger, Load
 from tests.crash.crash_member import ROUNDS, Crashable
 from tests.crash.crash_seed import MANY_KEYS as KEYS
 from tests.crash.crash_seed import Seed, copy, keys_of
+from tests.support.processes import READY
 from tests.support.waiting import until
 
 WATCHES = 200
@@ -139,7 +140,7 @@ def test_a_signal_at_any_moment_of_the_start_ends_it_and_harms_nothing(
     for _ in range(5 * ROUNDS):
         placed.begin()
         until(lambda: "starting an etcd server" in placed.printed.text(), pause_seconds=0.002)
-        placed.printed.wait_ready(rnd.uniform(0, 0.3))
+        placed.printed.wait(READY, rnd.uniform(0, 0.3))
         placed.process.send_signal(number)
         ending = placed.ending(20)
         assert ending.code == -number, ending.text
@@ -151,7 +152,7 @@ def test_the_executable_is_ended_by_sigterm_at_any_moment(tmp_path: Path) -> Non
     member = Crashable(tmp_path, forked=False)
     for seconds in (0.05, 0.2, 0.4, 0.8):
         member.begin()
-        member.printed.wait_ready(seconds)
+        member.printed.wait(READY, seconds)
         member.process.send_signal(signal.SIGTERM)
         assert member.ending(20).code == -signal.SIGTERM
     member.start()

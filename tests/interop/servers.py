@@ -2,23 +2,15 @@
 either.
 
 Each is a cluster of one, and is ready when its constructor returns. `tests.clusters.members` starts members
-that must wait for each other. Both run the installed executable, which `pyetcd.testing` does not, and read
-its log, which the servers in `bench` keep quiet.
-
-Rules that hold here:
-
-* Nothing waits without a deadline: a thread reads what the server prints, the test waits for an event of it.
-* Ports are free ones the kernel named, on 127.0.0.1; data lies in the test's own directory.
+that must wait for each other. Ports are free ones on 127.0.0.1, and data lies in the test's own directory.
 """
 
 from __future__ import annotations
 
 import signal
-import subprocess
-import sys
-import threading
 from abc import ABC, abstractmethod
-from collections import deque
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import grpc
@@ -34,15 +26,10 @@ from pyetcd.proto.rpc_pb2 import (
     StatusRequest,
     StatusResponse,
 )
-from tests.support.failures import keep_on_failure
 from tests.support.ports import free_port
+from tests.support.processes import ETCD, Process
 from tests.support.waiting import HANG_SECONDS, until
 
-ETCD = Path(sys.executable).parent / "etcd"
-READY = "ready to serve client requests"
-READY_SECONDS = 120.0
-STOP_SECONDS = 20.0
-LINES_KEPT = 400
 CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", -1),
     ("grpc.max_send_message_length", -1),
@@ -51,43 +38,10 @@ CHANNEL_OPTIONS = (
 )
 
 
-class Printed:
-    """Reads a process's output in a thread, and keeps the last lines for failure messages."""
-
-    def __init__(self, process: subprocess.Popen[str]) -> None:
-        self._lines: deque[str] = deque(maxlen=LINES_KEPT)
-        self._is_ready = False
-        self._changed = threading.Event()
-        self._thread = threading.Thread(target=self._read, args=(process,), daemon=True)
-        self._thread.start()
-        keep_on_failure(f"process-{process.pid}.log", self.text)
-
-    def _read(self, process: subprocess.Popen[str]) -> None:
-        assert process.stdout is not None
-        with process.stdout as lines:
-            for line in lines:
-                self._lines.append(line)
-                if READY in line:
-                    self._is_ready = True
-                    self._changed.set()
-        self._changed.set()
-
-    def wait_ready(self, seconds: float) -> bool:
-        """False when the time is over or the process has ended without getting ready."""
-        self._changed.wait(seconds)
-        return self._is_ready
-
-    def end(self) -> None:
-        self._thread.join(STOP_SECONDS)
-
-    def text(self) -> str:
-        return "".join(self._lines)
-
-
 class Server(ABC):
     """One member that is its own cluster. Started when made; `stop` it."""
 
-    ready_seconds = READY_SECONDS
+    is_real = False  # see `tests.support.processes`
 
     def __init__(self, directory: Path, ports: tuple[int, int] | None = None, /, **flags: object) -> None:
         """`ports` are the client and peer ports, free ones by default. `flags` are etcd's, with underscores
@@ -109,30 +63,21 @@ class Server(ABC):
     def peer_url(self) -> str:
         return f"http://127.0.0.1:{self.peer_port}"
 
-    def start(self) -> None:
+    def begin(self, prepare: Callable[..., object] | None = None, *values: object) -> None:
+        """Start the process without waiting for it. It calls `prepare` with `values` first."""
         command = [*self.command(), *(f"--{name}={value}" for name, value in self.flags.items())]
-        self.process = subprocess.Popen(
-            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
-        )
-        self.printed = Printed(self.process)
-        if not self.printed.wait_ready(self.ready_seconds):
-            self.process.kill()
-            self.process.wait(STOP_SECONDS)
-            self.printed.end()
-            raise AssertionError(f"{command[0]} did not become ready:\n{self.printed.text()}")
+        self.process = Process(command, is_real=self.is_real, prepare=prepare and partial(prepare, *values))
+        self.printed = self.process.output
+
+    def start(self, prepare: Callable[..., object] | None = None, *values: object) -> None:
+        self.begin(prepare, *values)
+        self.process.wait_ready()
         self.channel = grpc.insecure_channel(f"127.0.0.1:{self.port}", options=CHANNEL_OPTIONS)
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> int:
         """Send a signal and wait. Return the exit code, or the negated signal number."""
         self.channel.close()
-        self.process.send_signal(how)
-        try:
-            code = self.process.wait(STOP_SECONDS)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            raise
-        self.printed.end()
-        return code
+        return self.process.end(how)
 
     def close(self) -> None:
         """Kill the server if it is still running."""
@@ -191,6 +136,12 @@ class Etcd(Server):
             f"--initial-advertise-peer-urls={self.peer_url}",
             f"--initial-cluster=default={self.peer_url}",
         ]
+
+
+class InstalledEtcd(Etcd):
+    """pyetcd, started from its executable."""
+
+    is_real = True
 
 
 class RealEtcd(Etcd):

@@ -16,8 +16,9 @@ import pytest
 import pyetcd
 from tests.go_programs import go_program
 from tests.interop.changes_of_others import change_others, enable, watch_streams
-from tests.interop.servers import Etcd, Printed
+from tests.interop.servers import Etcd
 from tests.server.proxy.running import proxy
+from tests.support.processes import Output
 from tests.support.waiting import HANG_SECONDS, until
 
 KEY = "/service/demo/leader"
@@ -36,7 +37,7 @@ def with_patroni(stack: ExitStack, address: str) -> Heard:
 def printed_by(stack: ExitStack, command: list[str | Path]) -> Heard:
     process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
     stack.callback(process.kill)
-    return Printed(process).text
+    return Output(process.stdout).text
 
 
 def with_ours(stack: ExitStack, address: str) -> Heard:

@@ -4,7 +4,6 @@ validate `--auth-token` with the same errors."""
 from __future__ import annotations
 
 import json
-import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
@@ -30,10 +29,10 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from tests.crash.crash_fork import ForkedProcess
 from tests.interop.auth_twins import AuthTwins
 from tests.interop.servers import ETCD, free_port
 from tests.interop.twins import CALL_SECONDS
+from tests.support.processes import Process
 
 Start = Callable[..., AuthTwins]
 METHODS = ("RS256", "RS512", "PS256", "PS384", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS512")
@@ -362,16 +361,9 @@ def refused(executable: Path, directory: Path, auth_token: str) -> tuple[int, st
         f"--auth-token={auth_token}",
         "--unsafe-no-fsync",
     ]
-    if executable == ETCD:
-        process = ForkedProcess(command)
-    else:
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    with process.stdout as lines:
-        try:
-            code = process.wait(END_SECONDS)
-        finally:
-            process.kill()
-        last = json.loads([line for line in lines if line.startswith("{")][-1])
+    process = Process(command)
+    code = process.wait(END_SECONDS)
+    last = json.loads([line for line in process.output.text().splitlines() if line.startswith("{")][-1])
     return code, last["error"]
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -12,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from tests.interop.servers import ETCD, free_port
 from tests.support.certificates import Authority
+from tests.support.processes import Process
 
 END_SECONDS = 30
 # Real etcd's gateway fails as well, and its monitor of versions may run before the first entry is applied.
@@ -69,10 +69,10 @@ def end(executable: Path, directory: Path, secured: str, flags: list[str]) -> li
         f"--initial-cluster=named={peer}",
         *flags,
     ]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=END_SECONDS)
-    assert ended.returncode == 1
+    ended = Process(command)
+    assert ended.wait(END_SECONDS) == 1
     passed_over = () if executable == ETCD else SIDE_EFFECTS
-    lines = [json.loads(line) for line in ended.stderr.splitlines() if line.startswith("{")]
+    lines = [json.loads(line) for line in ended.output.text().splitlines() if line.startswith("{")]
     return [
         (line["level"], line["msg"], line["error"])
         for line in lines

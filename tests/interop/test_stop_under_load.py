@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import threading
 from pathlib import Path
 
@@ -35,7 +36,7 @@ def test_no_call_breaks_off_when_a_member_stops(tmp_path: Path) -> None:
     while min(done) < 20:
         clients[0].join(0.05)
         assert not refused
-    etcd.process.terminate()
+    etcd.process.send_signal(signal.SIGTERM)
     for client in clients:
         client.join(60)
     assert etcd.process.wait(30) in {0, -15}

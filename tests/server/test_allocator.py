@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.servers import Etcd
+from tests.interop.servers import InstalledEtcd
 from tests.support.missing import missing
 
 ARENA_BYTES = 64 << 20
@@ -31,6 +31,6 @@ def test_threads_get_arenas_only_on_request(variables, tmp_path, monkeypatch):
         monkeypatch.delenv(name, raising=False)
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    with closing(Etcd(tmp_path)) as member:
+    with closing(InstalledEtcd(tmp_path)) as member:
         member.put(b"key", b"value")
         assert bool(further_arenas(member.process.pid)) == bool(variables)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.server.memory_lock import lock_memory
-from tests.interop.servers import Etcd
+from tests.interop.servers import InstalledEtcd
 from tests.support.missing import missing
 
 
@@ -44,7 +44,7 @@ def locking_is_allowed() -> bool:
     return os.waitpid(child, 0)[1] == 0 and os.geteuid() == 0
 
 
-def locked_kilobytes(member: Etcd) -> int:
+def locked_kilobytes(member: InstalledEtcd) -> int:
     status = Path(f"/proc/{member.process.pid}/status").read_text()
     found = re.search(r"VmLck:\s+(\d+) kB", status)
     assert found is not None
@@ -57,7 +57,7 @@ def test_a_member_with_the_flag_is_locked_and_serves(tmp_path: Path) -> None:
     for given, is_locked in (("false", False), ("true", True)):
         directory = tmp_path / given
         directory.mkdir()
-        member = Etcd(directory, memory_mlock=given)
+        member = InstalledEtcd(directory, memory_mlock=given)
         try:
             assert (locked_kilobytes(member) > 10_000) == is_locked
             assert member.put(b"k", bytes(1 << 20)) == 2

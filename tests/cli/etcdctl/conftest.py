@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Callable, Iterator
-from threading import Thread
 
 import pytest
 
@@ -14,6 +13,7 @@ from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd, real_program
 from tests.go_programs import go_program
 from tests.support.ports import free_port
+from tests.support.processes import Process
 
 BUILD_SECONDS = 900
 
@@ -36,30 +36,20 @@ def _etcd_process(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd
     """Each file has its own, because the order in which files run varies."""
     directory = tmp_path_factory.mktemp("etcd")
     client, peer = f"127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
-    process = subprocess.Popen(
-        [
-            str(real_program("etcd")),
-            "--name=m",
-            f"--data-dir={directory / 'data'}",
-            f"--listen-client-urls=http://{client},unix://etcd.sock:1",
-            f"--advertise-client-urls=http://{client}",
-            f"--listen-peer-urls={peer}",
-            f"--initial-advertise-peer-urls={peer}",
-            f"--initial-cluster=m={peer}",
-            f"--quota-backend-bytes={16 << 20}",
-        ],
-        cwd=directory,
-        stderr=subprocess.PIPE,
-        text=True,
-    )
-    try:
-        assert process.stderr is not None
-        assert any("ready to serve client requests" in line for line in process.stderr), "etcd did not start"
-        Thread(target=process.stderr.read, daemon=True).start()  # keeps the pipe from filling up
+    command = [
+        str(real_program("etcd")),
+        "--name=m",
+        f"--data-dir={directory / 'data'}",
+        f"--listen-client-urls=http://{client},unix://etcd.sock:1",
+        f"--advertise-client-urls=http://{client}",
+        f"--listen-peer-urls={peer}",
+        f"--initial-advertise-peer-urls={peer}",
+        f"--initial-cluster=m={peer}",
+        f"--quota-backend-bytes={16 << 20}",
+    ]
+    with Process(command, directory=directory) as process:
+        process.wait_ready()
         yield RealEtcd(client, str(directory / "etcd.sock:1"))
-    finally:
-        process.kill()
-        process.wait()
 
 
 @pytest.fixture

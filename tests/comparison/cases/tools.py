@@ -9,9 +9,9 @@ from pathlib import Path
 
 from tests.clusters.cluster import Cluster
 from tests.clusters.cluster_leases import leases, revoke
-from tests.clusters.members import freeze
 from tests.comparison.cases.programs import etcdctl
 from tests.comparison.cases.verdict import Outcome, right_if
+from tests.support.processes import freeze
 from tests.support.waiting import HANG_SECONDS, until
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,9 +12,9 @@ from google.protobuf.message import Message
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 from tests.support.cluster_stage import need_mark
 from tests.support.ports import free_port
+from tests.support.processes import Process
 
 READY_SECONDS = 60.0
-STOP_SECONDS = 20.0
 
 
 class GoMember:
@@ -29,27 +27,22 @@ class GoMember:
         self.port = free_port()
         client = f"http://127.0.0.1:{self.port}"
         given = {name.replace("_", "-"): value for name, value in flags.items()}
-        self._log = directory / f"{name}.log"
-        with self._log.open("w") as log:
-            self._process = subprocess.Popen(
-                [
-                    str(etcd),
-                    f"--name={name}",
-                    f"--data-dir={directory / name}",
-                    f"--listen-client-urls={client}",
-                    f"--advertise-client-urls={client}",
-                    f"--listen-peer-urls={initial[name]}",
-                    f"--initial-advertise-peer-urls={initial[name]}",
-                    "--initial-cluster=" + ",".join(f"{each}={url}" for each, url in initial.items()),
-                    *(f"--{flag}={value}" for flag, value in given.items()),
-                ],
-                stdout=log,
-                stderr=subprocess.STDOUT,
-            )
+        command = [
+            etcd,
+            f"--name={name}",
+            f"--data-dir={directory / name}",
+            f"--listen-client-urls={client}",
+            f"--advertise-client-urls={client}",
+            f"--listen-peer-urls={initial[name]}",
+            f"--initial-advertise-peer-urls={initial[name]}",
+            "--initial-cluster=" + ",".join(f"{each}={url}" for each, url in initial.items()),
+            *(f"--{flag}={value}" for flag, value in given.items()),
+        ]
+        self._process = Process(command, directory / f"{name}.log")
         self.channel = grpc.insecure_channel(f"127.0.0.1:{self.port}")
 
     def printed(self) -> str:
-        return self._log.read_text(errors="replace")
+        return self._process.output.text()
 
     def put(self, key: bytes, value: bytes) -> None:
         """Waits for the member to serve."""
@@ -75,7 +68,4 @@ class GoMember:
 
     def stop(self) -> None:
         self.channel.close()
-        if self._process.poll() is None:
-            self._process.kill()
-            self._process.wait(STOP_SECONDS)
-        print(self.printed()[-6000:], file=sys.stderr)
+        self._process.end()

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from pyetcd.server.proxy.http import GET_SECONDS
 from tests.cli.etcdctl.ctl_runner import Etcdctl, real_program
-from tests.clusters.members import Output
 from tests.interop.servers import free_port
+from tests.support.processes import Process
 from tests.support.real_time import ahead_of_timer
 
 OURS = Path(sys.executable).parent / "etcd"
@@ -30,14 +30,9 @@ class Proxy:
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.log = directory / f"proxy-{self.port}.log"
-        self.process = subprocess.Popen(
-            [str(program), kind, "start", f"--listen-addr={self.address}", *flags],
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            cwd=directory,
-        )
-        self.output = Output(self.process, self.log)
+        command = [program, kind, "start", f"--listen-addr={self.address}", *flags]
+        self.process = Process(command, self.log, directory=directory)
+        self.output = self.process.output
         self.wait(READY)
 
     def wait(self, text: str) -> None:
@@ -53,8 +48,7 @@ class Proxy:
         return next(line for line in self.lines() if line["msg"] == message)
 
     def close(self) -> None:
-        self.process.kill()
-        self.process.wait(SECONDS)
+        self.process.end()
 
 
 def health(url: str, trust: ssl.SSLContext | None = None) -> dict[str, str]:

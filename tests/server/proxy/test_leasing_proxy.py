@@ -22,10 +22,10 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from tests.clusters.members import freeze
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Etcd, Server
 from tests.server.proxy.running import OURS, SECONDS, Proxy, proxy
+from tests.support.processes import freeze
 
 FLAG = "--experimental-leasing-prefix="
 

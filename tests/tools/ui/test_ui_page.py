@@ -14,9 +14,9 @@ from playwright.sync_api import Browser, Error, expect
 from pyetcd import Client
 from pyetcd.explore import IMPORT_BYTES_MAX
 from tests.clusters.cluster import until
-from tests.clusters.members import freeze
 from tests.clusters.programs import OURS
 from tests.interop.tls_servers import context
+from tests.support.processes import freeze
 from tests.tools.ui.browser import Tab
 from tests.tools.ui.ui_harness import SECONDS, Ui
 
