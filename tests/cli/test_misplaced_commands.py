@@ -12,7 +12,7 @@ from tests.server.archive.archive_tools import tool
         ("etcdutl archive status", 1, "etcdctl archive status"),
         ("etcdutl doctor", 1, "etcdctl doctor"),
         ("etcdctl snapshot restore file --data-dir d", 1, "etcdutl snapshot restore"),
-        ("etcdctl snapshot status file", 0, "etcdutl snapshot status"),  # Go's exit code
+        ("etcdctl snapshot status file", 1, "etcdutl snapshot status"),
     ],
 )
 def test_the_program_that_has_the_command_is_named(line: str, code: int, meant: str) -> None:

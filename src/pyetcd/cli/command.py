@@ -7,15 +7,18 @@ Scripts depend on these rules:
 * A subcommand may be shortened to any unique prefix.
 * Errors use cobra's wording.
 
-argparse supports little of this.
+argparse supports little of this. Unlike cobra, this parser drops no word: it refuses a surplus argument, an
+unknown subcommand, and `true` or `false` as the word after a switch.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import pairwise
 
 from pyetcd.base import gotext
-from pyetcd.cli.exits import ERROR, Exit
+from pyetcd.cli.arguments import Arguments, exactly
+from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cli.flag import Flag
 from pyetcd.net.passwords import password_refusal
 
@@ -46,8 +49,8 @@ class Command:
     """A command with its flags and subcommands. Without `run`, it only groups its subcommands.
 
     `use` begins with the name. `flags` apply to this command, and `persistent` flags to its subcommands too.
-    Suggestions follow the order of `commands`, whereas help sorts them. `check` raises ArgumentError for
-    invalid arguments. `flags_in_use` adds `[flags]` to the usage line. A command with `whole_name` cannot be
+    Suggestions follow the order of `commands`, whereas help sorts them. Without `takes`, it takes no
+    arguments. `flags_in_use` adds `[flags]` to the usage line. A command with `whole_name` cannot be
     abbreviated and is never suggested. One that `needs_subcommand` fails without one, where cobra would print
     its help and succeed.
     """
@@ -65,7 +68,7 @@ class Command:
         commands: Sequence[Command] = (),
         groups: Sequence[tuple[str, str]] = (),
         hide_help: bool = False,
-        check: Callable[[Command, list[str]], None] | None = None,
+        takes: Arguments | None = None,
         flags_in_use: bool = True,
         whole_name: bool = False,
         needs_subcommand: bool = False,
@@ -80,7 +83,7 @@ class Command:
         self.flags = list(flags)
         self.persistent = list(persistent)
         self.commands = list(commands)
-        self.check = check
+        self.takes = takes
         self.flags_in_use = flags_in_use
         self.whole_name = whole_name
         self.needs_subcommand = needs_subcommand
@@ -146,6 +149,14 @@ class Invocation:
         assert isinstance(value, list), f"--{flag} is no list"
         return value
 
+    def switch_before(self, word: str) -> Flag | None:
+        """Return the switch that stands directly before `word` on the command line, if there is one."""
+        before = {first for first, second in pairwise(self.argv) if second == word}
+        for flag in self.flags.values():
+            if flag.kind == "bool" and before & {f"--{flag.name}", f"-{flag.shorthand}"} - {"-"}:
+                return flag
+        return None
+
     def refuse_passwords(self, *flags: str) -> None:
         """Raise Exit if a URL in one of these flags has a password."""
         for flag in flags:
@@ -166,7 +177,7 @@ def resolve(root: Command, argv: list[str]) -> tuple[Command, list[str]]:
         at = words[0][0]
         rest = rest[:at] + rest[at + 1 :]
         command = found
-    if words and (command is root or command.needs_subcommand):
+    if words and command is root:
         raise UnknownCommand(_unknown_command(command, words[0][1]))
     return command, rest
 
@@ -179,35 +190,6 @@ def named_in_full(root: Command, argv: list[str]) -> Command | None:
         return None
     is_named = all(name in argv for name in command.path.split()[1:])
     return command if command.run and is_named else None
-
-
-def exactly(count: int) -> Callable[[Command, list[str]], None]:
-    """Return a `check` that requires exactly `count` arguments."""
-
-    def check(command: Command, args: list[str]) -> None:
-        if len(args) != count:
-            raise ArgumentError(f"accepts {count} arg(s), received {len(args)}")
-
-    return check
-
-
-exactly_one = exactly(1)
-
-
-def one_or_two(command: Command, args: list[str]) -> None:
-    """Require one or two arguments."""
-    if not 1 <= len(args) <= 2:
-        raise ArgumentError(f"accepts between 1 and 2 arg(s), received {len(args)}")
-
-
-def at_least(count: int) -> Callable[[Command, list[str]], None]:
-    """Return a `check` that requires at least `count` arguments."""
-
-    def check(command: Command, args: list[str]) -> None:
-        if len(args) < count:
-            raise ArgumentError(f"requires at least {count} arg(s), only received {len(args)}")
-
-    return check
 
 
 def _without_flags(command: Command, args: list[str]) -> list[tuple[int, str]]:
@@ -263,7 +245,10 @@ def _distance(a: str, b: str) -> int:
 
 
 def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
-    """Set the command's flags from `args`, and keep the rest. Raises BadCommandFlag or CommandHelpWanted."""
+    """Set the command's flags from `args`, and keep the rest as its arguments.
+
+    Raises BadCommandFlag, CommandHelpWanted or Exit.
+    """
     by_name = {flag.name: flag for flag in reversed(command.all_flags())}
     by_letter = {flag.shorthand: flag for flag in by_name.values() if flag.shorthand}
     rest = list(args)
@@ -283,14 +268,40 @@ def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
             plain.append(word)
     if by_name["help"].value:
         raise CommandHelpWanted(command)
-    if command.needs_subcommand:
-        raise ArgumentError(f"{gotext.quote(command.path)} needs a subcommand")
-    if command.check is not None:
-        command.check(command, plain)
+    call = Invocation(command, plain, dash, argv)
+    _refuse_values_of_switches(call)
+    _check_arguments(call)
     missing = [f'"{flag.name}"' for flag in command.flags if flag.required and not flag.changed]
     if missing:
         raise BadCommandFlag(f"required flag(s) {', '.join(sorted(missing))} not set")
-    return Invocation(command, plain, dash, argv)
+    return call
+
+
+def _refuse_values_of_switches(call: Invocation) -> None:
+    """Raise Exit for `--switch true`. The word would become an argument, such as the end of a range."""
+    for word in call.args[: call.dash]:
+        if word.lower() in ("true", "false") and (flag := call.switch_before(word)):
+            raise Exit(
+                BAD_ARGS,
+                f"--{flag.name} takes its value after an equals sign: write --{flag.name}={word.lower()},"
+                f" or put the argument {word} before the flag",
+            )
+
+
+def _check_arguments(call: Invocation) -> None:
+    """Raise ArgumentError or Exit unless the command takes these arguments."""
+    command, path = call.command, gotext.quote(call.command.path)
+    if command.run is None and call.args:
+        raise ArgumentError(_unknown_command(command, call.args[0]))
+    if command.needs_subcommand:
+        raise ArgumentError(f"{path} needs a subcommand")
+    takes = command.takes or exactly(0, f"{command.path.partition(' ')[2]} command accepts no arguments")
+    args = call.args[: call.dash] if takes.then_program else call.args
+    if error := takes.usage_error(args):
+        raise ArgumentError(error)
+    for word in args:
+        if takes.choices and word not in takes.choices:
+            raise ArgumentError(f"invalid argument {gotext.quote(word)} for {path}")
 
 
 def _long_flag(flags: dict[str, Flag], word: str, rest: list[str]) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.base import gotext
-from pyetcd.cli.command import ArgumentError, Command, Invocation, exactly_one
+from pyetcd.cli.arguments import Arguments
+from pyetcd.cli.command import Command, Invocation
 
 SHELLS = ("bash", "zsh", "fish", "powershell")
 
@@ -24,12 +24,6 @@ fish:                          $ PROGRAM completion fish > ~/.config/fish/comple
 PowerShell, for this session:  PS> PROGRAM completion powershell | Out-String | Invoke-Expression
 """.replace("PROGRAM", program),
         group=group,
-        check=_a_known_shell,
+        takes=Arguments(1, 1, choices=SHELLS),
         flags_in_use=False,
     )
-
-
-def _a_known_shell(command: Command, args: list[str]) -> None:
-    exactly_one(command, args)
-    if args[0] not in SHELLS:
-        raise ArgumentError(f"invalid argument {gotext.quote(args[0])} for {gotext.quote(command.path)}")

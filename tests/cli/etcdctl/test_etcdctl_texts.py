@@ -48,7 +48,7 @@ def test_help_for_a_command_shows_its_flags(ctl: Etcdctl, arguments: list[str]) 
     assert ran.text.endswith(HELP_LINE)
 
 
-@pytest.mark.parametrize("arguments", [["lease"], ["lease", "nonsense"], ["lease", "--help"]])
+@pytest.mark.parametrize("arguments", [["lease"], ["lease", "--help"]])
 def test_a_group_of_commands_explains_itself(ctl: Etcdctl, arguments: list[str]) -> None:
     ran = ctl(*arguments)
     assert ran.code == 0

@@ -14,7 +14,7 @@ GLOBAL_FLAGS = "\n\nGlobal Flags:\n      --timeout duration   "
 
 
 def test_the_version_is_etcds(utl: Utl) -> None:
-    assert utl("version", "whatever").out == "etcdutl version: 3.7.5\nAPI version: 3.7\n"
+    assert utl("version").out == "etcdutl version: 3.7.5\nAPI version: 3.7\n"
 
 
 @pytest.mark.parametrize("arguments", [[], ["--help"], ["help"], ["-h"]])

@@ -15,7 +15,7 @@ from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
 from pyetcd.cli.etcdutl.paths import check_is_there, open_to_read
 from pyetcd.cli.etcdutl.scans import scan_bucket
-from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.store.cluster.versions import Version
 from pyetcd.store.mvcc.record import key_of
 from pyetcd.store.storage import schema
@@ -35,8 +35,6 @@ class SnapshotSummary:
 
 
 def status(call: Invocation) -> None:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "snapshot status requires exactly one argument")
     files, path = OsFiles(), call.args[0]
     missing = check_is_there(files, path)
     if missing is not None:

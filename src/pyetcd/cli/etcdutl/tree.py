@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.cli import program
-from pyetcd.cli.command import Command, Invocation, exactly_one
+from pyetcd.cli.arguments import at_least, exactly
+from pyetcd.cli.command import Command, Invocation
 from pyetcd.cli.completion import completion_command
 from pyetcd.cli.etcdutl.bbolt.commands import bbolt
 from pyetcd.cli.flag import Flag, needed, number, span, switch, text, unsigned
@@ -50,7 +51,7 @@ def root() -> Command:
                 "Show the hash of the key history in a database file",
                 later("hashkv", "hash_kv"),
                 flags=[number("rev", "hash up to this revision (default: the latest)")],
-                check=exactly_one,
+                takes=exactly(1),
             ),
             Command(
                 "check",
@@ -74,7 +75,7 @@ def root() -> Command:
                 ],
             ),
             bbolt(),
-            Command("help [command]", "Explain a command", later("about", "help_on")),
+            Command("help [command]", "Explain a command", later("about", "help_on"), takes=at_least(0)),
         ],
     )
 
@@ -90,7 +91,7 @@ def _archive() -> Command:
     def command(name: str, summary: str, *flags: Flag) -> Command:
         run = later("archive", name)
         return Command(
-            f"{name} <location>", summary, run, flags=[*flags, *_archive_flags()], check=exactly_one
+            f"{name} <location>", summary, run, flags=[*flags, *_archive_flags()], takes=exactly(1)
         )
 
     return Command(
@@ -133,6 +134,7 @@ def _snapshot() -> Command:
                 "restore <filename> --data-dir {output dir} [options]",
                 "Make a data directory for a new member from a snapshot or an archive",
                 later("restore", "restore"),
+                takes=exactly(1, "snapshot restore requires exactly one argument"),
                 flags=[
                     text("data-dir", "", "directory to make (default: <name>.etcd)"),
                     text("wal-dir", "", "directory for the log (default: within --data-dir)"),
@@ -157,6 +159,7 @@ def _snapshot() -> Command:
                 "status <filename>",
                 "Show hash, revision, number of keys, size and version of a database file",
                 later("snapshot_status", "status"),
+                takes=exactly(1, "snapshot status requires exactly one argument"),
             ),
         ],
     )

@@ -6,7 +6,7 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session
-from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.proto.lite import Message
 
 ROOT = "root"
@@ -15,7 +15,7 @@ NO_ROOT_ROLE = "etcdserver: root user does not have root role"
 
 def enable(call: Invocation) -> None:
     """Enable authentication. If the root user lacks the root role, grant it first."""
-    session = _session(call, "enable")
+    session = Session(call)
     while True:
         try:
             _change(session, "AuthEnable")
@@ -32,7 +32,7 @@ def enable(call: Invocation) -> None:
 
 
 def disable(call: Invocation) -> None:
-    session = _session(call, "disable")
+    session = Session(call)
     try:
         _change(session, "AuthDisable")
     except CallError as error:
@@ -41,19 +41,13 @@ def disable(call: Invocation) -> None:
 
 
 def status(call: Invocation) -> None:
-    session = _session(call, "status")
+    session = Session(call)
     answer = session.call(
         "/etcdserverpb.Auth/AuthStatus",
         Message("etcdserverpb.AuthStatusRequest"),
         "etcdserverpb.AuthStatusResponse",
     )
     session.printer.auth_status(answer)
-
-
-def _session(call: Invocation, command: str) -> Session:
-    if call.args:
-        raise Exit(BAD_ARGS, f"auth {command} command does not accept any arguments")
-    return Session(call)
 
 
 def _change(session: Session, method: str, **names: str) -> None:

@@ -20,8 +20,6 @@ LOST = "elect: observer lost"
 
 
 def elect(call: Invocation) -> None:
-    if len(call.args) not in (1, 2):
-        raise Exit(BAD_ARGS, "elect takes one election name argument and an optional proposal argument")
     session = Session(call)
     listens = call.on("listen")
     if len(call.args) == 1 and not listens:

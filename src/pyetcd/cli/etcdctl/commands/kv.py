@@ -13,6 +13,7 @@ from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session, hex_id, raw
+from pyetcd.cli.etcdctl.tree import PUT_NEEDS
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
@@ -37,8 +38,6 @@ def serializable(consistency: str, shown: str | None = None) -> bool:
 
 def get_request(call: Invocation) -> Message:
     """Build the RangeRequest from `get`'s flags and arguments."""
-    if not call.args:
-        raise Exit(BAD_ARGS, "get command needs one argument as key and an optional argument as range_end")
     if call.on("prefix") and call.on("from-key"):
         raise Exit(BAD_ARGS, ONE_OF_PREFIX_AND_FROM_KEY)
     if call.on("keys-only") and call.on("count-only"):
@@ -146,9 +145,6 @@ def _get_stream(session: Session, request: Message) -> Message:
 
 def put_request(call: Invocation, read_value: Callable[[], bytes]) -> Message:
     """Build the PutRequest. Call `read_value` if the value is not among the arguments."""
-    needs = "put command needs 1 argument and input from stdin or 2 arguments"
-    if not call.args:
-        raise Exit(BAD_ARGS, needs)
     keeps_value = call.on("ignore-value")
     if keeps_value and len(call.args) > 1:
         raise Exit(BAD_ARGS, "put command needs only 1 argument when 'ignore-value' is set")
@@ -156,7 +152,7 @@ def put_request(call: Invocation, read_value: Callable[[], bytes]) -> Message:
     if not keeps_value:
         value = raw(call.args[1]) if len(call.args) > 1 else read_value()
         if len(call.args) == 1 and not value:
-            raise Exit(BAD_ARGS, needs)
+            raise Exit(BAD_ARGS, PUT_NEEDS)
     return Message(
         "etcdserverpb.PutRequest",
         key=raw(call.args[0]),
@@ -197,12 +193,13 @@ def _ttl_seconds(call: Invocation) -> int:
 
 def delete_request(call: Invocation) -> Message:
     """Build the DeleteRangeRequest. Warn and pause if a range is given without `--range`."""
-    if not 1 <= len(call.args) <= 2:
-        raise Exit(BAD_ARGS, "del command needs one argument as key and an optional argument as range_end")
     if call.on("prefix") and call.on("from-key"):
         raise Exit(BAD_ARGS, ONE_OF_PREFIX_AND_FROM_KEY)
     key, range_end = _key_range(call)
     if len(call.args) > 1 and not call.on("range"):
+        if switch := call.switch_before(call.args[1]):  # as in `--prev-kv 1`
+            remedy = "put range_end directly after the key, or pass --range"
+            raise Exit(BAD_ARGS, f"the word after --{switch.name} would be the end of a range: {remedy}")
         first, last = map(gotext.quote, call.args)
         print(
             f"Warning: Keys between {first} and {last} will be deleted. Please interrupt the command within"
@@ -224,8 +221,6 @@ def delete(call: Invocation) -> None:
 
 
 def compaction(call: Invocation) -> None:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "compaction command needs 1 argument")
     try:
         revision = gotext.parse_int(call.args[0], base=10)
     except gotext.GoValueError as error:

@@ -21,15 +21,11 @@ from pyetcd.proto.retries import may_reopen
 NO_SUCH_LEASE = "etcdserver: requested lease not found"
 
 
-def _lease_of(call: Invocation, message: str) -> int:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, message)
+def _lease_of(call: Invocation) -> int:
     return hex_id(call.args[0], "bad lease ID arg ({}), expecting ID in Hex")
 
 
 def grant(call: Invocation) -> None:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "lease grant command needs TTL argument")
     try:
         ttl = gotext.parse_int(call.args[0], base=10)
     except gotext.GoValueError as error:
@@ -45,7 +41,7 @@ def grant(call: Invocation) -> None:
 
 
 def revoke(call: Invocation) -> None:
-    lease = _lease_of(call, "lease revoke command needs 1 argument")
+    lease = _lease_of(call)
     session = Session(call)
     answer = session.call(
         "/etcdserverpb.Lease/LeaseRevoke",
@@ -57,10 +53,8 @@ def revoke(call: Invocation) -> None:
 
 
 def time_to_live(call: Invocation) -> None:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "lease timetolive command needs lease ID as argument")
     session = Session(call)
-    lease = _lease_of(call, "")
+    lease = _lease_of(call)
     with_keys = call.on("keys")
     answer = session.call(
         "/etcdserverpb.Lease/LeaseTimeToLive",
@@ -89,7 +83,7 @@ def leases(call: Invocation) -> None:
 def keep_alive(call: Invocation) -> None:
     from pyetcd.cli.etcdctl.commands.keeper import Keeper
 
-    lease = _lease_of(call, "lease keep-alive command needs lease ID as argument")
+    lease = _lease_of(call)
     session = Session(call)
     if call.on("once"):
         session.printer.lease_keep_alive(_keep_alive_once(session, lease))

@@ -20,11 +20,10 @@ from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import flush
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.session import Session, raw
-from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.proto.lite import Message
 
 SESSION_TTL_SECONDS = 60
-NO_NAME = "lock takes a lock name argument and an optional command to execute"
 LOST = "the lock was lost while the program ran, so its work may be incomplete, or have overlapped another's"
 
 
@@ -95,8 +94,6 @@ class Lock:
 
 
 def lock(call: Invocation) -> None:
-    if not call.args:
-        raise Exit(BAD_ARGS, NO_NAME)
     session = Session(call)
     name, program = raw(call.args[0]), call.args[1:]
     try:

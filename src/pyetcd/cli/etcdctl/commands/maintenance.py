@@ -154,16 +154,12 @@ def defragment(call: Invocation) -> None:
 
 
 def alarm_list(call: Invocation) -> None:
-    if call.args:
-        raise Exit(BAD_ARGS, "alarm list command accepts no arguments")
     session = Session(call)
     session.printer.alarms(_alarm(session, GET, reads=True))
 
 
 def alarm_disarm(call: Invocation) -> None:
     """Deactivate the active alarms one by one."""
-    if call.args:
-        raise Exit(BAD_ARGS, "alarm disarm command accepts no arguments")
     session = Session(call)
     disarmed = Message("etcdserverpb.AlarmResponse")
     for alarm in _alarm(session, GET, reads=True).children("alarms"):
@@ -190,10 +186,6 @@ def downgrade_cancel(call: Invocation) -> None:
 
 
 def _target(call: Invocation) -> str:
-    if len(call.args) > 1:
-        raise Exit(BAD_ARGS, "too many arguments")
-    if not call.args:
-        raise Exit(BAD_ARGS, "TARGET_VERSION not provided")
     if not call.args[0]:
         raise Exit(BAD_ARGS, "target version not provided")
     return call.args[0]

@@ -33,13 +33,8 @@ def list_members(call: Invocation) -> None:
 
 
 def add(call: Invocation) -> None:
-    if not call.args:
-        raise Exit(BAD_ARGS, "member name not provided")
     if refusal := password_refusal("an argument", call.args):
         raise Exit(ERROR, refusal)
-    if len(call.args) > 1:
-        hints = [f", did you mean --peer-urls={arg}" for arg in call.args if arg.lower().startswith("http")]
-        raise Exit(BAD_ARGS, "too many arguments" + "".join(hints))
     urls = _peer_urls(call)
     session = Session(call)
     _check_urls(urls)
@@ -94,8 +89,6 @@ def _change(call: Invocation, what: str, method: str, urls: list[str], member: i
 
 def move_leader(call: Invocation) -> None:
     """Find the leader among the endpoints and ask it to transfer leadership. No other member can do that."""
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "move-leader command needs 1 argument")
     try:
         target = gotext.parse_uint(call.args[0], base=16)
     except gotext.GoValueError as error:
@@ -130,8 +123,6 @@ def _leader(settings: Settings, deadline: Deadline) -> tuple[int, Client]:
 
 
 def _member_id(call: Invocation) -> int:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "member ID is not provided")
     try:
         return gotext.parse_uint(call.args[0], base=16)
     except gotext.GoValueError as error:

@@ -32,8 +32,6 @@ BOTH = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, c
 
 
 def make_mirror(call: Invocation) -> None:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "make-mirror takes one destination argument")
     destination = Client(_destination(call))
     session = Session(call)
     if call.on("no-dest-prefix") and call.text("dest-prefix"):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.commands.users import arguments, auth_call
+from pyetcd.cli.etcdctl.commands.users import auth_call
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.proto.key_ranges import prefix_end
@@ -14,39 +14,33 @@ SMALLEST_KEY = OPEN_END = b"\0"
 
 
 def add(call: Invocation) -> None:
-    (role,) = arguments(call, 1, "role add command requires role name as its argument")
+    (role,) = call.args
     session = Session(call)
     answer = auth_call(session, "RoleAdd", Message("etcdserverpb.AuthRoleAddRequest", name=role))
     session.printer.done(f"Role {role} created", answer)
 
 
 def delete(call: Invocation) -> None:
-    (role,) = arguments(call, 1, "role delete command requires role name as its argument")
+    (role,) = call.args
     session = Session(call)
     answer = auth_call(session, "RoleDelete", Message("etcdserverpb.AuthRoleDeleteRequest", role=role))
     session.printer.done(f"Role {role} deleted", answer)
 
 
 def get(call: Invocation) -> None:
-    (role,) = arguments(call, 1, "role get command requires role name as its argument")
+    (role,) = call.args
     session = Session(call)
     request = Message("etcdserverpb.AuthRoleGetRequest", role=role)
     session.printer.role_get(role, auth_call(session, "RoleGet", request, reads=True))
 
 
 def list_roles(call: Invocation) -> None:
-    arguments(call, 0, "role list command requires no arguments")
     session = Session(call)
     answer = auth_call(session, "RoleList", Message("etcdserverpb.AuthRoleListRequest"), reads=True)
     session.printer.role_list(answer)
 
 
 def grant_permission(call: Invocation) -> None:
-    if len(call.args) < 3:
-        raise Exit(
-            BAD_ARGS,
-            "role grant command requires role name, permission type, and key [endkey] as its argument",
-        )
     role, kind = call.args[:2]
     permission = PERMISSIONS.get(kind.upper())
     if permission is None:
@@ -59,11 +53,6 @@ def grant_permission(call: Invocation) -> None:
 
 
 def revoke_permission(call: Invocation) -> None:
-    if len(call.args) < 2:
-        raise Exit(
-            BAD_ARGS,
-            "role revoke-permission command requires role name and key [endkey] as its argument",
-        )
     role, shown = call.args[:2]
     key, end = _span(call, call.args[1:])
     session = Session(call)

@@ -20,7 +20,7 @@ from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.etcdctl.stdin import STDIN
 from pyetcd.cli.etcdctl.tree import del_command, get_command, put_command
-from pyetcd.cli.exits import BAD_ARGS, INVALID_INPUT, Exit
+from pyetcd.cli.exits import INVALID_INPUT, Exit
 from pyetcd.cli.usage import usage_text
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
@@ -41,8 +41,6 @@ TARGETS = {
 
 
 def txn(call: Invocation) -> None:
-    if call.args:
-        raise Exit(BAD_ARGS, "txn command does not accept argument")
     session = Session(call)
     request = _read_request(call.on("interactive"))
     # As in etcdctl, a transaction has no deadline, because typing it may outlast the command timeout.
@@ -113,14 +111,14 @@ def parse_compare(line: str) -> Message:
 
 
 def _parts(text: str) -> tuple[str, str, str, bool]:
-    """Split `"key") operator "value"` into its three parts, and report whether all were present."""
+    """Split `"key") operator "value"` into its three parts, and report whether it has these and no more."""
     key = operator = value = ""
     try:
         key, rest = _quoted(text)
         if rest[:1] == ")" and rest[1:2].isspace():
             operator, rest = _word(rest[1:].lstrip())
-            value, _ = _quoted(rest)
-            return key, operator, value, True
+            value, rest = _quoted(rest)
+            return key, operator, value, not rest.strip()
     except gotext.GoValueError:
         pass
     return key, operator, value, False

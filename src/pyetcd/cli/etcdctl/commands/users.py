@@ -20,14 +20,8 @@ def auth_call(session: Session, method: str, request: Message, *, reads: bool = 
     return session.call(path, request, answer, reads=reads, deadline=Deadline())
 
 
-def arguments(call: Invocation, count: int, complaint: str) -> list[str]:
-    if len(call.args) != count:
-        raise Exit(BAD_ARGS, complaint)
-    return call.args
-
-
 def add(call: Invocation) -> None:
-    (user,) = arguments(call, 1, "user add command requires user name as its argument")
+    (user,) = call.args
     password = call.text("new-user-password")
     without = call.on("no-password")
     if without:
@@ -46,14 +40,14 @@ def add(call: Invocation) -> None:
 
 
 def delete(call: Invocation) -> None:
-    (user,) = arguments(call, 1, "user delete command requires user name as its argument")
+    (user,) = call.args
     session = Session(call)
     answer = auth_call(session, "UserDelete", Message("etcdserverpb.AuthUserDeleteRequest", name=user))
     session.printer.done(f"User {user} deleted", answer)
 
 
 def get(call: Invocation) -> None:
-    (user,) = arguments(call, 1, "user get command requires user name as its argument")
+    (user,) = call.args
     session = Session(call)
     request = Message("etcdserverpb.AuthUserGetRequest", name=user)
     answer = auth_call(session, "UserGet", request, reads=True)
@@ -68,14 +62,13 @@ def get(call: Invocation) -> None:
 
 
 def list_users(call: Invocation) -> None:
-    arguments(call, 0, "user list command requires no arguments")
     session = Session(call)
     answer = auth_call(session, "UserList", Message("etcdserverpb.AuthUserListRequest"), reads=True)
     session.printer.user_list(answer)
 
 
 def change_password(call: Invocation) -> None:
-    (user,) = arguments(call, 1, "user passwd command requires user name as its argument")
+    (user,) = call.args
     password = _password_of(call, user)
     session = Session(call)
     request = Message("etcdserverpb.AuthUserChangePasswordRequest", name=user, password=password)
@@ -83,8 +76,7 @@ def change_password(call: Invocation) -> None:
 
 
 def grant_role(call: Invocation) -> None:
-    complaint = "user grant command requires user name and role name as its argument"
-    user, role = arguments(call, 2, complaint)
+    user, role = call.args
     session = Session(call)
     request = Message("etcdserverpb.AuthUserGrantRoleRequest", user=user, role=role)
     answer = auth_call(session, "UserGrantRole", request)
@@ -92,8 +84,7 @@ def grant_role(call: Invocation) -> None:
 
 
 def revoke_role(call: Invocation) -> None:
-    complaint = "user revoke-role requires user name and role name as its argument"
-    user, role = arguments(call, 2, complaint)
+    user, role = call.args
     session = Session(call)
     request = Message("etcdserverpb.AuthUserRevokeRoleRequest", name=user, role=role)
     answer = auth_call(session, "UserRevokeRole", request)

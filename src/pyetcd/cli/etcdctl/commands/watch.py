@@ -80,6 +80,8 @@ def create_request(call: Invocation, keys: list[str]) -> Message:
 def watch(call: Invocation) -> None:
     keys = environment_keys()
     if call.on("interactive"):
+        if call.args:
+            raise Exit(BAD_ARGS, "--interactive takes no arguments: it reads each watch from standard input")
         _interactive(call, keys)
         return
     wanted = WatchCommand(call, keys)

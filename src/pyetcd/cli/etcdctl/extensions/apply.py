@@ -33,7 +33,7 @@ def apply(call: Invocation) -> None:
         with connected(call, settings=_settings(call, "yaml")) as (client, _):
             emit(team_file.printed(accounts(client), _stored_limits(client)))
         return
-    if len(call.args) != 1:
+    if not call.args:
         raise Exit(BAD_ARGS, "apply command needs one file, or --print")
     [path] = call.args
     with _mistakes_in(path):

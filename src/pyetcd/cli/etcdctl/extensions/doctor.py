@@ -9,7 +9,7 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit
-from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.tools.doctor import Effort, Finding, Report, judge, observe
 
 CODES = {"healthy": 0, "warning": 1, "critical": 2}
@@ -19,8 +19,6 @@ CONNECTING = ("cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-
 
 
 def doctor(call: Invocation) -> None:
-    if call.args:
-        raise Exit(BAD_ARGS, "doctor command accepts no arguments")
     try:
         with exploring.connected(call) as (client, printer):
             observed = observe(client, Effort.FULL if call.on("full") else Effort.BOUNDED)

@@ -19,8 +19,6 @@ BAR_FROM_KEYS = 10_000
 
 
 def prefix_argument(call: Invocation) -> bytes:
-    if len(call.args) > 1:
-        raise Exit(BAD_ARGS, f"{call.command.name} command accepts only one prefix")
     return raw(call.args[0]) if call.args else b""
 
 

@@ -50,8 +50,6 @@ class _Planned(NamedTuple):
 
 
 def export_keys(call: Invocation) -> None:
-    if len(call.args) > 2:
-        raise Exit(BAD_ARGS, "export command accepts only a prefix and a file")
     prefix = raw(call.args[0]) if call.args else b""
     path = call.args[1] if len(call.args) == 2 else "-"
     format = _format_flag(call) or format_of_name(path)
@@ -155,7 +153,7 @@ def _import(call: Invocation, items: Mapping[bytes, bytes], warnings: list[str])
 
 def _read(call: Invocation, spool: Spool) -> tuple[Mapping[bytes, bytes], list[str]]:
     """Check the whole file that the command names, and return its items and warnings. Raises Exit."""
-    if len(call.args) > 1 or (not call.args and os.isatty(0)):
+    if not call.args and os.isatty(0):
         raise Exit(BAD_ARGS, "import command needs one file, or - for standard input")
     path = call.args[0] if call.args else "-"
     name = "standard input" if path == "-" else path

@@ -59,8 +59,8 @@ _PASSING = {
 
 
 def replace(call: Invocation) -> None:
-    if len(call.args) != 1 or not call.args[0]:
-        raise Exit(BAD_ARGS, "member replace command needs one member name")
+    if not call.args[0]:
+        raise Exit(BAD_ARGS, "the member's name must not be empty")
     if call.text("write-out") != "simple":
         raise Exit(BAD_FEATURE, f"{call.text('write-out')} not supported as output format")
     if call.text("wal-dir") and not call.text("data-dir"):

@@ -29,8 +29,6 @@ QUIT = ("q", "Q")
 
 def top(call: Invocation) -> None:
     interval, depth = call.number("interval") * NS, call.number("depth")
-    if call.args:
-        raise Exit(BAD_ARGS, "top command accepts no arguments")
     if interval < INTERVAL_MIN:
         raise Exit(BAD_ARGS, "--interval must not be shorter than 100ms")
     if depth < 1:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.arguments import Arguments, at_least, at_most, exactly
 from pyetcd.cli.command import Command
 from pyetcd.cli.completion import completion_command
 from pyetcd.cli.etcdctl.tree.auth import apply_command, auth_command, role_command, user_command
@@ -16,7 +17,9 @@ from pyetcd.cli.etcdctl.tree.recipes import (
     make_mirror_command,
     snapshot_command,
 )
+from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import Flag, number, span, switch, text
+from pyetcd.net.passwords import password_refusal
 
 GROUPS = (
     ("kv", "Key-value commands"),
@@ -28,6 +31,8 @@ GROUPS = (
 FORMATS = ("fields", "json", "protobuf", "simple", "table", "yaml")
 FORMATS_NAMED = "output format: fields, json, protobuf, simple, table or yaml"
 FOOTER = 'Use "etcdctl options" for a list of global command-line options (applies to all commands).\n'
+PUT_NEEDS = "put command needs 1 argument and input from stdin or 2 arguments"
+BY_ENDPOINTS = exactly(0, "this command accepts no arguments: name its members with --endpoints or --cluster")
 
 
 def help_of(command: Command) -> str:
@@ -106,6 +111,7 @@ def root() -> Command:
             "help [command]",
             "Explain a command",
             later("commands.about", "help_on"),
+            takes=at_least(0),
             long="Explain a command; `etcdctl help [path to command]` is `etcdctl [path to command] --help`.",
             group="utility",
         ),
@@ -125,6 +131,7 @@ def get_command() -> Command:
         "get [options] <key> [range_end]",
         "Read a key or a range of keys",
         later("commands.kv", "get"),
+        takes=Arguments(1, 2, "get command needs one argument as key and an optional argument as range_end"),
         group="kv",
         flags=[
             text("consistency", "l", "linearizable (l) or serializable (s)"),
@@ -160,6 +167,7 @@ def put_command() -> Command:
         "put [options] <key> <value> (<value> can also be given from stdin)",
         "Set a key",
         later("commands.kv", "put"),
+        takes=Arguments(1, 2, PUT_NEEDS, surplus="too many arguments: put a value with blanks in quotes"),
         long="""Set a key.
 
 A value that begins with '-' looks like a flag. Put '--' before it:
@@ -187,6 +195,7 @@ def del_command() -> Command:
         "del [options] <key> [range_end]",
         "Delete a key or the range [key, range_end)",
         later("commands.kv", "delete"),
+        takes=Arguments(1, 2, "del command needs one argument as key and an optional argument as range_end"),
         group="kv",
         flags=[
             switch("prefix", "all keys that begin with <key>"),
@@ -202,6 +211,7 @@ def txn_command() -> Command:
         "txn [options]",
         "Do several requests as one transaction",
         later("commands.txn", "txn"),
+        takes=exactly(0, "txn command does not accept argument"),
         long="""Do several requests as one transaction, read from standard input.
 
 First come conditions, then requests to do if all of them hold, then requests to do otherwise;
@@ -228,6 +238,9 @@ def watch_command() -> Command:
         "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
         "Follow the changes of keys",
         later("commands.watch", "watch"),
+        takes=Arguments(
+            0, 2, "bad number of arguments (a key, a range_end, and a program after --)", then_program=True
+        ),
         group="kv",
         flags=[
             switch("interactive", "read watch and progress commands from standard input", "i"),
@@ -244,6 +257,7 @@ def compaction_command() -> Command:
         "compaction [options] <revision>",
         "Discard the history before a revision",
         later("commands.kv", "compaction"),
+        takes=exactly(1, "compaction command needs 1 argument"),
         group="kv",
         flags=[switch("physical", "wait until the old revisions are gone from disk")],
     )
@@ -257,12 +271,23 @@ def lease_command() -> Command:
         "Grant, renew and revoke leases",
         "kv",
         [
-            Command("grant <ttl>", "Create a lease of <ttl> seconds", later("commands.lease", "grant")),
-            Command("revoke <leaseID>", "End a lease and delete its keys", later("commands.lease", "revoke")),
+            Command(
+                "grant <ttl>",
+                "Create a lease of <ttl> seconds",
+                later("commands.lease", "grant"),
+                takes=exactly(1, "lease grant command needs TTL argument"),
+            ),
+            Command(
+                "revoke <leaseID>",
+                "End a lease and delete its keys",
+                later("commands.lease", "revoke"),
+                takes=exactly(1, "lease revoke command needs 1 argument"),
+            ),
             Command(
                 "timetolive <leaseID> [options]",
                 "Show how long a lease still lives",
                 later("commands.lease", "time_to_live"),
+                takes=exactly(1, "lease timetolive command needs lease ID as argument"),
                 flags=[keys],
             ),
             Command("list", "List all leases", later("commands.lease", "leases")),
@@ -270,6 +295,7 @@ def lease_command() -> Command:
                 "keep-alive [options] <leaseID>",
                 "Renew a lease until interrupted",
                 later("commands.lease", "keep_alive"),
+                takes=exactly(1, "lease keep-alive command needs lease ID as argument"),
                 flags=[once],
             ),
         ],
@@ -300,6 +326,7 @@ def archive_command() -> Command:
         "log [options] [prefix]",
         "List who changed what and when, and mark large deletions",
         later("extensions.archive_log", "log"),
+        takes=at_most(1, "log command accepts only one prefix"),
         flags=[
             text(
                 "since", "", "begin at this time, as '2h' or a date (default: a day before the archive's end)"
@@ -325,6 +352,7 @@ def defrag_command() -> Command:
         "defrag",
         "Give free space of the members' databases back to the file system",
         later("commands.maintenance", "defragment"),
+        takes=BY_ENDPOINTS,
         group="maintenance",
         persistent=[_cluster_flag()],
     )
@@ -340,11 +368,13 @@ def endpoint_command() -> Command:
                 "health",
                 "Check that the endpoints serve requests",
                 later("commands.maintenance", "endpoint_health"),
+                takes=BY_ENDPOINTS,
             ),
             Command(
                 "status",
                 "Show version, size, role and raft position of the endpoints",
                 later("commands.maintenance", "endpoint_status"),
+                takes=BY_ENDPOINTS,
                 long="""Show version, size, role and raft position of the endpoints.
 
 The simple format has one line for each endpoint: endpoint, ID, version, storage version, db size, in use,
@@ -356,6 +386,7 @@ downgrade target version, downgrade enabled.
                 "hashkv",
                 "Show the hash of the endpoints' key history; a Go member stalls meanwhile",
                 later("commands.maintenance", "endpoint_hash_kv"),
+                takes=BY_ENDPOINTS,
                 persistent=[number("rev", "hash up to this revision (default: the latest)")],
             ),
         ],
@@ -392,11 +423,13 @@ def move_leader_command() -> Command:
         "move-leader <transferee-member-id>",
         "Transfer the leadership to another member",
         later("commands.members", "move_leader"),
+        takes=exactly(1, "move-leader command needs 1 argument"),
         group="maintenance",
     )
 
 
 def downgrade_command() -> Command:
+    version = Arguments(1, 1, "TARGET_VERSION not provided", surplus="too many arguments")
     return parent(
         "downgrade",
         "Downgrade the cluster to the previous minor version",
@@ -406,18 +439,29 @@ def downgrade_command() -> Command:
                 "validate <TARGET_VERSION>",
                 "Ask whether a downgrade could be enabled now",
                 later("commands.maintenance", "downgrade_validate"),
+                takes=version,
             ),
             Command(
                 "enable <TARGET_VERSION>",
                 "Start the downgrade, so that members of that version can take over",
                 later("commands.maintenance", "downgrade_enable"),
+                takes=version,
             ),
             Command("cancel", "Cancel a downgrade", later("commands.maintenance", "downgrade_cancel")),
         ],
     )
 
 
+def _surplus_of_member_add(args: list[str]) -> str:
+    """Return the error for too many arguments, which repeats URLs. Raises Exit if one has a password."""
+    if refusal := password_refusal("an argument", args):
+        raise Exit(ERROR, refusal)
+    hints = [f", did you mean --peer-urls={arg}" for arg in args if arg.lower().startswith("http")]
+    return "too many arguments" + "".join(hints)
+
+
 def member_command() -> Command:
+    member_id = exactly(1, "member ID is not provided")
     learner = switch("learner", "add it as a learner, which does not vote")
     return parent(
         "member",
@@ -428,13 +472,17 @@ def member_command() -> Command:
                 "add <memberName> [options]",
                 "Add a member",
                 later("commands.members", "add"),
+                takes=Arguments(1, 1, "member name not provided", surplus=_surplus_of_member_add),
                 flags=[text("peer-urls", "", "the new member's peer URLs, separated by commas"), learner],
             ),
-            Command("remove <memberID>", "Remove a member", later("commands.members", "remove")),
+            Command(
+                "remove <memberID>", "Remove a member", later("commands.members", "remove"), takes=member_id
+            ),
             Command(
                 "update <memberID> [options]",
                 "Change a member's peer URLs",
                 later("commands.members", "update"),
+                takes=member_id,
                 flags=[text("peer-urls", "", "the member's new peer URLs, separated by commas")],
             ),
             Command(
@@ -448,7 +496,12 @@ is learner.
 """,
                 flags=[text("consistency", "l", "linearizable (l) or serializable (s)")],
             ),
-            Command("promote <memberID>", "Make a learner a voter", later("commands.members", "promote")),
+            Command(
+                "promote <memberID>",
+                "Make a learner a voter",
+                later("commands.members", "promote"),
+                takes=member_id,
+            ),
             replace_command(),
         ],
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.arguments import exactly
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later
 from pyetcd.cli.flag import Flag, switch, text
@@ -32,6 +33,7 @@ def replace_command() -> Command:
         "replace <memberName> [options]",
         "Replace a stopped member whose data is lost or damaged",
         later("extensions.replace", "replace"),
+        takes=exactly(1, "member replace command needs one member name"),
         long="""Replace a stopped member whose data is lost or damaged.
 
 This removes the member, adds it as a learner, waits until you have started it, and promotes it if it was a

@@ -5,6 +5,7 @@ Go's etcdctl lacks them. They need their whole names, so that its abbreviations 
 
 from __future__ import annotations
 
+from pyetcd.cli.arguments import Arguments, at_most
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later
 from pyetcd.cli.flag import number, switch, text
@@ -15,6 +16,7 @@ def keys_command() -> Command:
         "keys [options] [prefix]",
         "List keys, or show them as a tree",
         later("extensions.keys", "keys"),
+        takes=at_most(1, "keys command accepts only one prefix"),
         group="kv",
         whole_name=True,
         flags=[
@@ -31,6 +33,7 @@ def space_command() -> Command:
         "space [options] [prefix]",
         "Show what fills the database",
         later("extensions.space", "space"),
+        takes=at_most(1, "space command accepts only one prefix"),
         long="""Show what fills the database: current values and history by prefix, and free pages.
 
 Changes are the puts since each key was created. A long history is estimated from its latest part, because
@@ -54,6 +57,12 @@ def revert_command() -> Command:
         "revert [options] <prefix>",
         "Put the keys under a prefix back to an earlier revision or time",
         later("extensions.revert", "revert"),
+        takes=Arguments(
+            1,
+            1,
+            'revert command needs a prefix ("" for all keys)',
+            surplus="revert command accepts only one prefix",
+        ),
         long="""Put the keys under a prefix back to an earlier revision or time.
 
 Deleted keys come back, changed keys get their old values, and newer keys are deleted. A key that someone

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.arguments import at_most
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later
 from pyetcd.cli.flag import switch, text
@@ -12,6 +13,7 @@ def export_command() -> Command:
         "export [options] [prefix] [file]",
         "Write the keys under a prefix to a file",
         later("extensions.key_files", "export_keys"),
+        takes=at_most(2, "export command accepts only a prefix and a file"),
         long="""Write the keys under a prefix, as of one revision, to a file that import reads.
 
 Without a file, or with -, they go to standard output. Only the format etcd holds bytes that are not text,
@@ -37,6 +39,7 @@ def import_command() -> Command:
         "import [options] [file]",
         "Create and update keys from a file",
         later("extensions.key_files", "import_keys"),
+        takes=at_most(1, "import command accepts only one file"),
         long="""Create and update keys from JSON, YAML, KEY=value lines, or an export of etcd or Consul.
 
 Without a file, or with -, it reads standard input. No key is deleted. A key that someone writes meanwhile is

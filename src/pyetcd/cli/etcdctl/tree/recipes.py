@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.arguments import Arguments, at_least, exactly
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later, parent
 from pyetcd.cli.flag import Flag, number, switch, text, unsigned
@@ -14,6 +15,7 @@ def snapshot_command() -> Command:
         "save <filename>",
         "Write a member's database to a file",
         later("commands.snapshot", "save"),
+        takes=exactly(1, "snapshot save expects one argument <filename>"),
         long="""Write the database of one member, as it is now, to a file that etcdutl can restore.
 
 Name the member with --endpoints. Without --command-timeout there is no time limit.
@@ -31,6 +33,7 @@ def lock_command() -> Command:
         "lock <lockname> [exec-command arg1 arg2 ...]",
         "Hold a lock while a program runs, or until interrupted",
         later("commands.lock", "lock"),
+        takes=at_least(1, "lock takes a lock name argument and an optional command to execute"),
         long="""Hold a lock while a program runs, or until interrupted.
 
 The program finds the lock's key in ETCD_LOCK_KEY and its revision, which no later holder shares, in
@@ -49,6 +52,7 @@ def elect_command() -> Command:
         "elect <election-name> [proposal]",
         "Stand for an election, or watch it",
         later("commands.elect", "elect"),
+        takes=Arguments(1, 2, "elect takes one election name argument and an optional proposal argument"),
         long="""Stand for an election with a proposal and lead until interrupted, or watch who leads (-l).
 """,
         group="concurrency",
@@ -62,6 +66,7 @@ def make_mirror_command() -> Command:
         "make-mirror [options] <destination>",
         "Copy keys to another cluster, and all their changes",
         later("commands.mirror", "make_mirror"),
+        takes=exactly(1, "make-mirror takes one destination argument"),
         group="utility",
         flags=[
             text("prefix", "", "mirror only the keys that begin with this"),

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.cli import program
-from pyetcd.cli.command import Command, Invocation, at_least, exactly, exactly_one, one_or_two
+from pyetcd.cli.arguments import Arguments, at_least, exactly
+from pyetcd.cli.command import Command, Invocation
 from pyetcd.cli.flag import Flag, needed, number, switch, text, unsigned
 
 FORMATS = "auto, ascii-encoded, hex, bytes or redacted"
@@ -42,13 +43,13 @@ def bbolt() -> Command:
                     number("tx-max-size", NO_EFFECT, 65536),
                     switch("no-sync", "do not wait for the disk"),
                 ],
-                check=at_least(1),
+                takes=exactly(1),
             ),
             Command(
                 "stats <bbolt-file> [prefix]",
                 "Print how the pages of buckets are used",
                 later("content", "stats"),
-                check=one_or_two,
+                takes=Arguments(1, 2),
             ),
             _one("pages", "Print a line a page", "pages"),
             Command(
@@ -56,13 +57,13 @@ def bbolt() -> Command:
                 "Print the keys of a bucket",
                 later("content", "keys"),
                 flags=[text("format", "auto", f"of the keys: {FORMATS}", "f")],
-                check=at_least(2),
+                takes=at_least(2),
             ),
             Command(
                 "dump <bbolt-file> pageid [pageid...]",
                 "Print pages in hexadecimal",
                 later("pages", "dump"),
-                check=at_least(2),
+                takes=at_least(2),
             ),
             Command(
                 "page-item [options] <bbolt-file> pageid itemid",
@@ -73,7 +74,7 @@ def bbolt() -> Command:
                     switch("value-only", "print only the value"),
                     text("format", "auto", f"of both: {FORMATS}"),
                 ],
-                check=exactly(3),
+                takes=exactly(3),
             ),
             Command(
                 "page <bbolt-file> [pageid...]",
@@ -83,7 +84,7 @@ def bbolt() -> Command:
                     switch("all", "print all pages"),
                     text("format-value", "auto", f"of values on leaf pages: {FORMATS}"),
                 ],
-                check=at_least(1),
+                takes=at_least(1),
             ),
             _bench(),
             Command(
@@ -94,7 +95,7 @@ def bbolt() -> Command:
                     text("parse-format", "ascii-encoded", "of the key: ascii-encoded or hex"),
                     text("format", "auto", f"of the value: {FORMATS}"),
                 ],
-                check=at_least(3),
+                takes=at_least(3),
             ),
         ],
     )
@@ -103,7 +104,7 @@ def bbolt() -> Command:
 def _one(name: str, short: str, module: str, *flags: Flag) -> Command:
     """Define a command whose only argument is a database file."""
     function = name.replace("-", "_")
-    return Command(f"{name} <bbolt-file>", short, later(module, function), flags=flags, check=exactly_one)
+    return Command(f"{name} <bbolt-file>", short, later(module, function), flags=flags, takes=exactly(1))
 
 
 def _surgery() -> Command:
@@ -168,7 +169,7 @@ def _surgery() -> Command:
 
 
 def _operation(name: str, short: str, function: str, *flags: Flag) -> Command:
-    return Command(f"{name} <bbolt-file>", short, later("surgery", function), flags=flags, check=exactly_one)
+    return Command(f"{name} <bbolt-file>", short, later("surgery", function), flags=flags, takes=exactly(1))
 
 
 def _bench() -> Command:
