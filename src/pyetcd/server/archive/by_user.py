@@ -22,6 +22,11 @@ class Touched:
     before: bytes | None
     other: Author | None = None
 
+    def note_other(self, author: Author) -> None:
+        """Note another author's change. If the user's own version expires, that is the user's doing."""
+        if self.other or author.how not in ("lease_expiry", "lease_end"):
+            self.other = author
+
 
 class Traces(NamedTuple):
     """The keys that the user has `touched`, and the `mod_revisions` of all changed keys that still exist."""
@@ -41,7 +46,7 @@ def traces_of(user: str, catalog: Catalog, prefix: bytes, revisions: range, adva
         for key in (*changes.deleted, *changes.put):
             if changes.author.user != user:
                 if key in found.touched:
-                    found.touched[key].other = changes.author
+                    found.touched[key].note_other(changes.author)
             elif key not in found.touched:
                 found.touched[key] = Touched(store.record_at(key, moment.revision - 1))
             if store.record_bytes(key):
