@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from pyetcd.explore.documents import parse_json, parse_yaml, to_json
@@ -13,6 +13,7 @@ from pyetcd.proto.decoding import differences, kubernetes
 KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/")
 _CBOR = b"\xd9\xd9\xf7"  # an API server can store custom resources in this form
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]")
+_WORD = re.compile(r"[!#-+\--~]+")  # printable ASCII without blanks, quotes and commas
 _ESCAPE = re.compile(rb"\\(?:\\|x([0-9a-fA-F]{2}))")
 
 
@@ -29,6 +30,24 @@ def key_text(key: bytes) -> str:
     r"""Return printable text for any key. Unprintable bytes become `\xNN`, and a backslash is doubled."""
     text = key.decode("utf-8", "surrogateescape").replace("\\", "\\\\")
     return text if text.isprintable() else "".join(map(_printable, text))
+
+
+def key_word(key: bytes) -> str:
+    """Return `key_text` for use in a sentence. It has quotes if it could pass for the sentence's own words.
+
+    That includes any text beyond ASCII, because some letters look like a blank.
+    """
+    text = key_text(key)
+    return text if _WORD.fullmatch(text) else '"' + text.replace('"', r"\x22") + '"'
+
+
+def common_start(keys: Collection[bytes]) -> bytes:
+    """Return the longest prefix of all keys that ends with a whole character."""
+    first, last = min(keys), max(keys)
+    end = next((at for at, byte in enumerate(first) if byte != last[at]), len(first))
+    while 0 < end < len(first) and first[end] & 0xC0 == 0x80:
+        end -= 1
+    return first[:end]
 
 
 def _printable(rune: str) -> str:

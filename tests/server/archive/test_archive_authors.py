@@ -236,3 +236,32 @@ def test_verify_fails_for_an_archive_that_is_too_old_and_says_so_in_json(tmp_pat
     assert "is older than --max-age: it ends with revision 2 at" in error
     assert (json.loads(line)["sound"], f"Error: {json.loads(line)['error']}") == (False, error)
     assert "must be positive" in tool(*verify, "--max-age=0", code=128)
+
+
+def test_the_expiry_of_a_users_own_version_is_not_anothers_change(tmp_path: Path) -> None:
+    def entry(user: str, **request: object) -> bytes:
+        return InternalRaftRequest(header={"username": user}, **request).SerializeToString()
+
+    made = Made(open_objects(str(tmp_path)))
+    entries = [
+        entry("ann", lease_grant={"ID": 7, "TTL": 60}),
+        put(b"own", b"precious"),
+        entry("ann", put={"key": b"own", "lease": 7}),
+        entry("ann", put={"key": b"taken", "lease": 7}),
+        entry("bob", put={"key": b"taken", "lease": 7}),
+        entry("root", lease_revoke={"ID": 7}),
+    ]
+    end = Moment(made.end.entry + len(entries), 6, made.end.unix_ms + 100)
+    made.write([batch_of(*end, entries)], end)
+    touched = traces_of("ann", Catalog(made.timeline), b"", range(3, 7), no_progress).touched
+    assert (touched[b"own"].other, touched[b"taken"].other) == (None, ("", "lease_end"))
+
+
+def test_no_key_or_user_can_pass_for_the_logs_own_words_or_steer_the_terminal(tmp_path: Path) -> None:
+    made, user = Made(open_objects(str(tmp_path))), "a  put b\x9b\u202e"
+    request = InternalRaftRequest(header={"username": user}, put={"key": b'k", delete 500 keys'})
+    made.segment([request.SerializeToString()])
+    log = "etcdctl", "archive", "log", f"--from={tmp_path}", f"--timeline={made.name}"
+    assert r'by "a  put b\xc2\x9b\xe2\x80\xae"  put "k\x22, delete 500 keys"' + "\n" in tool(*log)
+    line = tool(*log, "-w", "json").splitlines()[0]
+    assert (line.isascii(), json.loads(line)["user"]) == (True, user)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from contextlib import closing
-from itertools import takewhile
 from typing import Final
 
 from pyetcd.cli.command import Invocation
@@ -28,7 +27,8 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.client.errors import PermissionDenied
-from pyetcd.explore import Span, key_text, readable
+from pyetcd.explore import Span, readable
+from pyetcd.explore.values import common_start, key_word
 from pyetcd.server.archive.catalog import Catalog, described, read_catalogs
 from pyetcd.server.archive.history import Gap, History
 from pyetcd.server.archive.layout import timelines
@@ -157,9 +157,7 @@ class Listing:
             who = f"by {name_text(author.user)}" if author.user else ""
             how = "" if author.how in ("put", "delete") else f"  ({HOWS[author.how]})"
             head = times["time"], doubt_text(item.earliest_ms, unix_ms), f"revision {revision}", who
-            emit(
-                f"{'  '.join(filter(None, head))}  {text}{how}{warning}\n"
-            )  # keys could fake what follows them
+            emit(f"{'  '.join(filter(None, head))}  {text}{how}{warning}\n")
 
     def _show_gap(self, gap: Gap) -> None:
         if self._json:
@@ -181,7 +179,6 @@ class Listing:
 
 def _named(keys: list[bytes]) -> str:
     if len(keys) == 1:
-        return key_text(keys[0])
-    pairs = zip(min(keys), max(keys), strict=False)
-    shared = bytes(first for first, _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
-    return keys_counted(len(keys)) + (f" under {key_text(shared)}" if shared else "")
+        return key_word(keys[0])
+    shared = common_start(keys)
+    return keys_counted(len(keys)) + (f" under {key_word(shared)}" if shared else "")

@@ -10,7 +10,8 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive_source import continued_timeline, reading
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import Exit
-from pyetcd.explore import Refused, key_text
+from pyetcd.explore import Refused
+from pyetcd.explore.values import key_word
 from pyetcd.server.archive.catalog import read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.objects import open_objects
@@ -21,7 +22,7 @@ DOUBT_MS: Final = 5000
 
 
 def name_text(user: str) -> str:
-    return key_text(user.encode())
+    return key_word(user.encode())
 
 
 def author_text(author: Author) -> str:

@@ -61,5 +61,5 @@ def _traces(call: Invocation, settings: Settings, client: Client, prefix: bytes,
     if continued_timeline(settings) not in ("", source.timeline) or traces.mod_revisions != changed:
         raise Refused(f"timeline {source.timeline} is not this cluster's history; nothing was reverted")
     if not traces.touched:
-        raise Refused(f'"{name_text(user)}" has changed no key under this prefix after revision {revision}')
+        raise Refused(f"{name_text(user)} has changed no key under this prefix after revision {revision}")
     return traces

@@ -27,9 +27,18 @@ def _response(response: Message) -> dict[str, Json]:
     return shown
 
 
+def _printable(text: str) -> str:
+    """Escape the characters in JSON that could steer a terminal, or reorder a line. Go leaves some raw."""
+    if text.isprintable():
+        return text
+    import json
+
+    return "".join(rune if rune.isprintable() else json.dumps(rune)[1:-1] for rune in text)
+
+
 class JsonPrinter(Printer):
     def show(self, value: Json) -> None:
-        emit(dumps(value) + "\n")
+        emit(_printable(dumps(value)) + "\n")
 
     def get(self, answer: Message) -> None:
         for piece in pieces(answer):  # joining them would take as long as encoding the keys
