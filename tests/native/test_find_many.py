@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import struct
 from array import array
+from itertools import batched
 
 import pytest
 from hypothesis import given, settings
@@ -16,31 +18,49 @@ KEYS = st.binary(min_size=1, max_size=12)
 ITEMS = st.dictionaries(KEYS, st.binary(max_size=300), min_size=1, max_size=40)
 
 
+def made_page(page_id: int, kind: int, elements: list[bytes], content: list[bytes]) -> bytes:
+    """Return a page as bbolt lays it out, without padding. The product's encoder has no part in this."""
+    body = b"".join(elements + content)
+    return struct.pack("<QHHI", page_id, kind, len(elements), (15 + len(body)) // PAGE) + body
+
+
+def distances(content: list[bytes]) -> list[int]:
+    """Return how far each item of a page lies behind the start of its element."""
+    return [16 * (len(content) - at) + sum(map(len, content[:at])) for at in range(len(content))]
+
+
+def leaf_page(page_id: int, items: dict[bytes, bytes]) -> bytes:
+    content = [key + value for key, value in items.items()]
+    pairs = zip(distances(content), items, strict=True)
+    elements = [struct.pack("<IIII", 0, distance, len(key), len(items[key])) for distance, key in pairs]
+    return made_page(page_id, 2, elements, content)
+
+
+def branch_page(page_id: int, children: dict[bytes, int]) -> bytes:
+    pairs = zip(distances(list(children)), children, strict=True)
+    elements = [struct.pack("<IIQ", distance, len(key), children[key]) for distance, key in pairs]
+    return made_page(page_id, 1, elements, list(children))
+
+
 class Tree:
     """A tree of pages of `PAGE` bytes with few children each, so that it is some levels deep."""
 
     def __init__(self, items: dict[bytes, bytes]) -> None:
         self.pages = bytearray(2 * PAGE)
-        keys = sorted(items)
-        level = []
-        for at in range(0, len(keys), 3):
-            some = keys[at : at + 3]
-            level.append((some[0], self._add(page.encode_leaf, some, [items[key] for key in some])))
+        level = self._add(leaf_page, items)
         while len(level) > 1:
-            level = [
-                (some[0][0], self._add(page.encode_branch, [key for key, _ in some], [id for _, id in some]))
-                for some in (level[at : at + 3] for at in range(0, len(level), 3))
-            ]
-        self.root = level[0][1]
+            level = self._add(branch_page, level)
+        [self.root] = level.values()
         self.sums = array("I", [crc32c(self.pages[at : at + PAGE]) for at in range(0, len(self.pages), PAGE)])
 
-    def _add(self, encode, keys, second) -> int:
-        page_id = len(self.pages) // PAGE
-        leaf = (None,) if encode is page.encode_leaf else ()
-        size = len(encode(page_id, keys, second, *leaf, 0))
-        data = encode(page_id, keys, second, *leaf, (size - 1) // PAGE)
-        self.pages += data + bytes(-size % PAGE)
-        return page_id
+    def _add(self, encode, items: dict) -> dict[bytes, int]:
+        """Add a level, and return the IDs of its pages by their first keys."""
+        level = {}
+        for some in batched(sorted(items.items()), 3, strict=False):
+            level[some[0][0]] = page_id = len(self.pages) // PAGE
+            self.pages += encode(page_id, dict(some))
+            self.pages += bytes(-len(self.pages) % PAGE)
+        return level
 
     def find(self, keys: list[bytes], sums: bool = True, root: int = -1) -> list[bytes | None] | None:
         return find_many(self.pages, PAGE, self.root if root < 0 else root, keys, self.sums if sums else None)
@@ -86,14 +106,14 @@ def test_an_invalid_root_page_gives_no_result(items: dict[bytes, bytes], root: i
 
 def test_a_page_that_leads_back_to_itself_ends_the_search() -> None:
     tree = Tree({b"a": b"1"})
-    loop = page.encode_branch(3, [b"a", b"b"], [3, 3], 0)
+    loop = branch_page(3, {b"a": 3, b"b": 3})
     tree.pages[3 * PAGE :] = loop + bytes(PAGE - len(loop))
     assert tree.find([b"a"], sums=False, root=3) is None
 
 
 def test_an_empty_leaf_has_no_keys() -> None:
     tree = Tree({b"a": b"1"})
-    tree.pages[2 * PAGE :] = page.encode_leaf(2, [], [], None, 0).ljust(PAGE, b"\0")
+    tree.pages[2 * PAGE :] = leaf_page(2, {}).ljust(PAGE, b"\0")
     assert tree.find([b"a"], sums=False) == [None]
 
 
@@ -103,7 +123,8 @@ def test_a_changed_leaf_is_decoded_and_judged_as_its_elements_say(
     items: dict[bytes, bytes], low: bytes, high: bytes | None, data: st.DataObject
 ) -> None:
     keys, count = sorted(items), len(items)
-    leaf = page.encode_leaf(2, keys, [items[key] for key in keys], None, 0)
+    leaf = leaf_page(2, dict(sorted(items.items())))
+    assert page.encode_leaf(2, keys, [items[key] for key in keys], None, (len(leaf) - 1) // PAGE) == leaf
     assert is_plain_leaf(leaf, count, low, high) == (low <= keys[0] and (high is None or keys[-1] < high))
     at = data.draw(st.integers(page.HEADER_SIZE, page.HEADER_SIZE + page.ELEMENT_SIZE * count - 1))
     leaf = leaf[:at] + data.draw(st.binary(min_size=1, max_size=1)) + leaf[at + 1 :]
@@ -131,8 +152,8 @@ def test_a_branch_is_encoded_and_decoded_as_its_elements_say(
     items: dict[bytes, int], data: st.DataObject
 ) -> None:
     count = len(items)
-    branch = page.encode_branch(7, list(items), list(items.values()), 3)
-    assert page.header.unpack_from(branch) == (7, page.BRANCH, count, 3)
+    branch = branch_page(7, items)
+    assert page.encode_branch(7, list(items), list(items.values()), (len(branch) - 1) // PAGE) == branch
     assert page.decode_branch(branch, count) == (list(items), list(items.values()))
     at = data.draw(st.integers(page.HEADER_SIZE, page.HEADER_SIZE + page.ELEMENT_SIZE * count - 1))
     branch = branch[:at] + data.draw(st.binary(min_size=1, max_size=1)) + branch[at + 1 :]
