@@ -2,7 +2,7 @@
 # CHANGELOG.md. A Python name belongs here only if the manual shows it.
 #
 # `-w=write-out` is a flag's short form, and `{to}` a metric's label. In a signature, `=` marks a default, and
-# `**options:a|b` names the keywords. What the product cannot list stands under the test that uses it.
+# `**options:a|b` names the keywords.
 
 command etcd: --advertise-client-urls --archive --archive-base-interval --archive-from --archive-interval
   --archive-key-file --archive-max-pending-bytes --archive-retention --audit-log-path --audit-log-rotation-config-json
@@ -345,9 +345,9 @@ peer paths: /downgrade/enabled /leases /leases/internal /members /members/hashkv
 
 health services: pyetcd.Linearizable
 
-used in tests/server/api/plain_http/test_http.py: ?exclude= ?serializable=true /readyz?verbose
-used in tests/server/proxy/test_grpc_proxy.py: /proxy/health /proxy/metrics
-used in tests/testing/test_pytest_fixtures.py: etcd_scope=
+queries of probes: /health?exclude= /health?serializable=true /readyz?exclude= /readyz?verbose
+proxy paths: /proxy/health /proxy/metrics
+settings of pytest: etcd_scope
 
 fields of /health: .health .reason
 fields of /health?verbose: .archive .archive.archived_until .archive.base_pending .archive.behind_revisions

@@ -18,25 +18,19 @@ LISTED = {
     for item in items.split()
 }
 PYTHON = {(scope, item) for scope, item in LISTED if scope.startswith("python ")}
-USED = {(scope, item) for scope, item in LISTED if scope.startswith("used in ")}
 STARS = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
 
 
 def test_flags_routes_metrics_and_chart_values_are_those_of_the_list() -> None:
     output = subprocess.check_output([sys.executable, "-m", "tests.interface.surfaces"])
     found = {(scope, item) for scope, item in json.loads(output)}
-    assert sorted(LISTED - PYTHON - USED - found) == [], "programs that follow the manual need these"
+    assert sorted(LISTED - PYTHON - found) == [], "programs that follow the manual need these"
     assert sorted(found - LISTED) == [], "add these to interface.yaml"
 
 
 def test_python_names_and_their_parameters_are_those_of_the_list() -> None:
     found = {(scope, item): describe(owner_of(scope), item) for scope, item in sorted(PYTHON)}
     assert {listed: now for listed, now in found.items() if now != listed[1]} == {}
-
-
-def test_the_rest_is_still_used_by_its_tests() -> None:
-    for scope, item in USED:
-        assert item in (Path(__file__).parents[2] / scope.removeprefix("used in ")).read_text()
 
 
 def owner_of(scope: str) -> object:
