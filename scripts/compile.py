@@ -8,8 +8,9 @@
 A module stays interpreted if it is not hot, if tests replace it with a fake (the disk, the wire, whole
 services), or if mypyc cannot compile it.
 
-mypyc translates all modules to C each time. A C file is compiled again only if it or a header has changed.
-A new literal, attribute or function changes the headers, which all files share.
+mypyc translates all modules to C each time. If ccache is installed, it supplies each object whose C and
+headers this machine has compiled before. A new literal, attribute or function changes the headers, which all
+files share.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ import hashlib
 import io
 import json
 import os
+import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
@@ -135,7 +137,6 @@ def _each(pattern: str) -> list[str]:
 
 
 def build(group: Group) -> None:
-    from mypy.version import __version__ as mypy_version
     from mypyc.build import mypycify
     from setuptools import Distribution
     from setuptools.command.build_ext import build_ext
@@ -143,36 +144,34 @@ def build(group: Group) -> None:
     class Build(build_ext):
         """Compiles the files of one extension side by side; setuptools would take one after the other."""
 
+        def build_extensions(self) -> None:
+            self.compiler.compiler_so[:0] = ccache
+            super().build_extensions()
+
         def build_extension(self, ext: Any) -> None:
             flags = [*ext.extra_compile_args, *C_FLAGS]
-            tools = repr((sys.version, mypy_version, self.compiler.compiler_so, flags)).encode()
             folder = group.build.joinpath(*group.name.split(".")[:-1])  # where mypyc puts the headers
-            headers = b"".join(path.read_bytes() for path in sorted(folder.glob("__native*.h")))
-            ext.include_dirs = [*ext.include_dirs, str(folder)]
+            headers = [*ext.include_dirs, str(folder)]
 
             def compiled(source: str) -> str:
-                (made,) = self.compiler.object_filenames([source], output_dir=self.build_temp)
-                record = Path(made).with_suffix(".sha256")
-                text = Path(source).read_bytes()
-                included = headers if b'#include "__native' in text else b""  # all others come with the tools
-                digest = hashlib.sha256(tools + included + text).hexdigest()
-                if not record.exists() or record.read_text() != digest:
-                    record.unlink(missing_ok=True)
-                    self.compiler.compile(
-                        [source], self.build_temp, include_dirs=ext.include_dirs, extra_postargs=flags
-                    )
-                    record.write_text(digest)
+                (made,) = self.compiler.compile(
+                    [source], self.build_temp, include_dirs=headers, extra_postargs=flags
+                )
                 return made
 
-            with ThreadPoolExecutor(os.cpu_count()) as pool:
-                ext.extra_objects = list(pool.map(compiled, ext.sources))
-            ext.sources, ext.depends = [], ext.extra_objects  # linked again when one of these is newer
+            largest_first = sorted(ext.sources, key=os.path.getsize, reverse=True)
+            objects = dict(zip(largest_first, compilers.map(compiled, largest_first), strict=True))
+            ext.extra_objects, ext.sources = [objects[source] for source in ext.sources], []
             super().build_extension(ext)
 
+    ccache = ["ccache"] if shutil.which("ccache") else []
+    # CCACHE_BASEDIR lets clones share objects. The compiler may be a script, whose time tells no version.
+    os.environ.update(CCACHE_BASEDIR=str(ROOT), CCACHE_COMPILERCHECK="%compiler% --version")
     os.chdir(ROOT)
     above = str(group.root.relative_to(ROOT))
     paths = [str(path.relative_to(ROOT)) for path in group.sources()]
-    print(f"compiling {len(paths)} modules of {group.name}: this may take minutes", flush=True)
+    advice = "" if ccache else "; install ccache to shorten later builds"
+    print(f"compiling {len(paths)} modules of {group.name}: this may take minutes{advice}", flush=True)
     made_of = group.digests()
     # The simulator's other modules are not typed strictly.
     lenient = ["--follow-imports=silent"] if group is SIMULATOR else []
@@ -191,10 +190,11 @@ def build(group: Group) -> None:
         raise
     group.remove()
     command = Build(Distribution({"ext_modules": extensions, "package_dir": {"": above}}))
-    command.inplace = True
+    command.inplace = command.force = command.parallel = True
     command.build_temp = str(group.build / "objects")
     command.ensure_finalized()
-    command.run()
+    with ThreadPoolExecutor(os.process_cpu_count()) as compilers:
+        command.run()
     group.made_of.write_text(json.dumps(made_of, indent=1))
 
 

@@ -101,15 +101,14 @@ def sources(version: str) -> Path:
     inputs = [*source_files(), ROOT / "pyproject.toml", ROOT / "scripts" / "compile.py", LOCK]
     compiler = {
         "CC": tool("gcc"),
+        "CCACHE_DISABLE": "1",  # a release is built from nothing
         "CFLAGS": f"-DNDEBUG -fno-strict-overflow -ffile-prefix-map={BUILD}=.",
         "LDSHARED": f"{tool('gcc')} -shared",
     }
 
     def build(project: Path) -> None:
         print(f"compiling the hot modules for Python {version}", flush=True)
-        # The object files stay, and compile.py uses those whose C has not changed.
-        remove(project / "src")
-        remove(project / "build" / "compiled" / "made-of.json")
+        remove(project)
         for path in inputs:
             copy(path, project / path.relative_to(ROOT))
         needed = ["mypy", "setuptools", "types-PyYAML", "types-protobuf"]
