@@ -2,10 +2,8 @@
 SHELL := /bin/bash
 PY := .venv/bin/python
 STAMP := .venv/.ready
-# Tests often wait for a member, so each core gets two workers, up to 16.
-WORKERS ?= $(shell echo $$(($$(nproc) < 8 ? $$(nproc) * 2 : 16)))
-# A cluster's members must answer each other within real timeouts, so its test gets a whole core.
-CLUSTER_WORKERS ?= $(shell echo $$((($(WORKERS) + 1) / 2)))
+# Tests often wait for a member, so each core gets three workers, up to 16.
+WORKERS ?= $(shell echo $$(($$(nproc) < 6 ? $$(nproc) * 3 : 16)))
 SECONDS ?= 600
 ENGINE ?= docker
 ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/base/runtime/version.py)
@@ -13,16 +11,13 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd
 PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
-MARKED = $(if $(MARKS), and ($(MARKS)))
-TEST_REST = $(PYTEST) -m 'not clusters$(MARKED)' $(ARGS)
-TEST_CLUSTERS = $(PYTEST) -m 'clusters$(MARKED)' -n $(CLUSTER_WORKERS) $(ARGS)
 PART = $(strip $(foreach word,$(ARGS),$(if $(findstring tests,$(word)),$(word))))
 # These need no optimised crate. A package's own tests are in the folder of its name.
 QUICK = $(patsubst src/pyetcd/%/,tests/%,$(wildcard src/pyetcd/*/)) tests/interface
 BEYOND_QUICK = $(filter-out $(QUICK) $(QUICK:=/%) tests/test_%,$(patsubst $(CURDIR)/%,%,$(abspath $(PART))))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 test-vm fuzz simulate simulate-coverage simulate-proof compare etcd-faults crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
+.PHONY: help run setup packages compiled simulator current interpreted go-programs test test-all test-programs coverage test-native test-pythons test-arm64 test-vm fuzz simulate simulate-coverage simulate-proof compare etcd-faults crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
 
 help:
 	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-25s%s\n", $$1, $$2}' Makefile
@@ -35,12 +30,19 @@ run:  ## serve on port 2379 from ./default.etcd; slower until `make setup` has r
 	@$(BYTECODE)
 	exec .venv/bin/etcd $(ARGS)
 
-setup: $(STAMP)  ## make the full-speed build of etcd, etcdctl and etcdutl in .venv/bin
-	@$(PY) scripts/compile.py
+# The crate's last step and mypyc's first take one core each, so the two builds run side by side.
+setup: packages  ## make the full-speed build of etcd, etcdctl and etcdutl in .venv/bin
+	@$(MAKE) --no-print-directory --silent -j2 $(STAMP) compiled
 	@$(BYTECODE)
 
 $(STAMP): requirements.lock pyproject.toml $(NATIVE)
 	@scripts/setup
+
+packages:
+	@scripts/setup --packages
+
+compiled:
+	@$(PY) scripts/compile.py
 
 simulator: setup
 	@$(PY) scripts/compile.py --simulator
@@ -68,16 +70,12 @@ test: $(if $(BEYOND_QUICK),current)  ## run the quick tests; ARGS=tests/raft run
 	@WAIVE="mypyc $(WAIVE)" $(PYTEST) --timeout=1200 $(if $(PART),,@tests/quick.txt) $(ARGS)
 
 test-all: test-programs  ## run all tests, also beside Go etcd; WAIVE="go chromium" skips what you lack
-	@# ARGS may leave one of the two without tests, for which pytest exits with 5. It exits with 2 if interrupted.
-	@$(TEST_REST); rest=$$?; [ $$rest != 2 ] || exit 2; $(TEST_CLUSTERS); [[ $$rest$$? =~ ^(00|05|50)$$ ]]
+	@$(PYTEST) $(ARGS)
 
-test-clusters: test-programs  ## run the part of test-all that starts real clusters
-	@$(TEST_CLUSTERS)
+test-programs: packages
+	@$(MAKE) --no-print-directory -j2 simulator go-programs
 
-test-rest: test-programs  ## run the other part of test-all
-	@$(TEST_REST)
-
-test-programs: simulator
+go-programs:
 	@$(PY) -m tests.go_programs
 
 lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
@@ -93,7 +91,7 @@ coverage: interpreted  ## list the lines and branches that the tests, or those i
 	$(PY) -m coverage combine --quiet && $(PY) -m coverage report && $(PY) -m coverage html && exit $$tests
 
 test-native: $(STAMP)  ## run the unit tests of the Rust crate
-	cd native && ../scripts/with-libpython cargo test --quiet
+	cd native && ../scripts/with-libpython ../scripts/with-sccache cargo test --quiet
 
 test-pythons: current  ## test what depends on the interpreter on Python 3.15, or those in ARGS
 	scripts/test-pythons $(ARGS)

@@ -11,23 +11,7 @@ permissions:
   contents: read
 
 jobs:
-  quick:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: ./.github/actions/toolchains
-      - run: scripts/ci quick native
-      - if: failure()
-        uses: actions/upload-artifact@v6
-        with:
-          name: failures-quick
-          path: build/ci/failures
-          overwrite: true
-
-  full:
+  change:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
@@ -42,10 +26,14 @@ jobs:
           go-version-file: bench/go/go.mod
           cache-dependency-path: "**/go.sum"
       - uses: ./.github/actions/toolchains
-      - run: scripts/ci full
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - run: scripts/ci change
       - if: failure()
         uses: actions/upload-artifact@v6
         with:
-          name: failures-full
+          name: failures
           path: build/ci/failures
           overwrite: true

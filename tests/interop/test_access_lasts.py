@@ -1,5 +1,5 @@
 """A client that keeps its right keeps its stream while others change, and loses no event if its password is
-set again, or if authentication is turned on. `tests/clusters/proof_access.py` has two more clients."""
+set again, or if authentication is turned on. `tests/clusters/test_lasting_access.py` has two more clients."""
 
 from __future__ import annotations
 

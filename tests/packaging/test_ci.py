@@ -45,7 +45,7 @@ def test_a_failure_fails_the_run_and_hides_no_later_part(tmp_path: Path) -> None
 
 def test_a_part_ends_at_its_first_failed_command(tmp_path: Path) -> None:
     failing = "apt-get download -qq prometheus"
-    assert run(tmp_path, "scripts/ci", "test-clusters", "lint", failing=failing) == (1, ["make lint"])
+    assert run(tmp_path, "scripts/ci", "test-all", "lint", failing=failing) == (1, ["make lint"])
 
 
 def test_the_run_ends_with_what_failed_and_keeps_only_its_logs(tmp_path: Path) -> None:
@@ -84,15 +84,11 @@ def test_the_nightly_stage_calls_targets_that_exist(tmp_path: Path) -> None:
     assert called <= set(targets)
 
 
-def test_the_nightly_stage_runs_the_tests_that_each_change_leaves_out(tmp_path: Path) -> None:
-    def selections(*words: str) -> list[str]:
-        """Return the expressions of marks with which the script's calls of make would start pytest."""
-        calls = re.findall(r"make (test-\w+) (MARKS=[a-z ]*long)", "\n".join(run(tmp_path, *words)[1]))
-        plans = [subprocess.check_output(["make", "--dry-run", *call], cwd=ROOT, text=True) for call in calls]
-        return re.findall(r"-m '(.*?)'", "".join(plans))
-
-    assert selections(".ci/run") == ["not clusters and (not long)", "clusters and (not long)"]
-    assert selections("scripts/ci", "nightly") == ["not clusters and (long)", "clusters and (long)"]
+def test_each_change_meets_all_tests(tmp_path: Path) -> None:
+    calls = run(tmp_path, ".ci/run")[1]
+    assert {"make test", "make test-native", "make test-all ARGS=--costs=build/ci/costs.txt"} <= set(calls)
+    plan = subprocess.check_output(["make", "--dry-run", "test-all", "ARGS="], cwd=ROOT, text=True)
+    assert re.search(r"-m pytest -n \d+ --dist \w+ *$", plan), "nothing selects among the tests"
 
 
 def test_a_part_runs_alone(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""jetcd and Kubernetes' API server keep their watches while others change. `scripts/ci clients` runs this."""
+"""jetcd and Kubernetes' API server keep their watches while others change."""
 
 from __future__ import annotations
 
