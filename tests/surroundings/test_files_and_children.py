@@ -69,7 +69,7 @@ def test_a_new_directory_may_be_spelt_in_any_way(tmp_path, path):
 
 def test_a_rotated_log_creates_its_folder_and_returns_after_that_is_removed(tmp_path):
     path = tmp_path / "new" / "folder" / "etcd.log"
-    log = File(str(path), Rotation(max_megabytes=1))
+    log = File(str(path), Rotation(max_megabytes=1), makes_folder=True)
     assert log.write_all(bytes(1 << 20))
     path.unlink()
     path.parent.rmdir()

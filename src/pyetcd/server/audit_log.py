@@ -37,7 +37,8 @@ def open_audit(
     if config.path in _STREAMS:
         return AuditWriter(AuditStream(_STREAMS[config.path], _now), executor, loop, _now)
     try:
-        file = File(config.path, rotation_of(config.rotation_json), private=True)
+        # No folder is made, because an audit log must not miss its volume unnoticed.
+        file = File(config.path, rotation_of(config.rotation_json))
     except OSError as error:
         why = os_error(error)
         raise CannotAudit(f"cannot open the audit log {config.path}: {why}") from None

@@ -66,7 +66,7 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
             from pyetcd.base.logs.files import File
 
             try:
-                sinks.append(File(_path(output), rotation))
+                sinks.append(File(_path(output), rotation, makes_folder=rotation is not None))
             except OSError as error:
                 raise ConfigError(f"open sink {logs.quote(output)}: {_reason(error)}") from None
     return sinks

@@ -113,6 +113,21 @@ def test_odd_values_cost_at_most_their_form(memory: Memory) -> None:
     assert memory.objects()[1]["a"] == "?"
 
 
+@pytest.mark.parametrize("log_format", logs.FORMATS)
+def test_a_text_can_neither_fill_the_log_nor_steer_a_terminal(memory: Memory, log_format: str) -> None:
+    logs.setup("info", log_format, [memory])
+    text = "begin\x9b\u202e\x7f\U000e0001" + "k" * 1_000_000 + "end€"
+    log.warn(text, {"user": text, "keys": [text.encode()], "error": ValueError(text), "stacktrace": text})
+    line = memory.lines[0][1].decode()
+    assert len(line) < 50_000
+    assert line.count(r"begin\u009b\u202e\u007f\udb40\udc01k") == line.count("kend€") == 5
+
+
+def test_an_escaped_character_reads_back_as_itself(memory: Memory) -> None:
+    log.warn("refused", {"user": "a\\\x9b\u202e\U000e0001"})
+    assert memory.objects()[0]["user"] == "a\\\x9b\u202e\U000e0001"
+
+
 def test_an_unforeseen_error_brings_its_traceback(memory: Memory) -> None:
     try:
         raise RuntimeError("boom")
@@ -190,7 +205,7 @@ def test_a_reader_that_stalls_delays_nobody_and_gets_its_lines_later(
 def test_a_line_longer_than_a_pipe_takes_delays_nobody(pipe: tuple[int, DescriptorSink]) -> None:
     reader, sink = pipe
     logs.setup("info", "json", [sink])
-    log.info("y" * 200_000)
+    log.info("long", {"parts": ["y" * 1000] * 200})
     assert len(reached(reader, b"\n")) > 200_000
 
 
@@ -348,22 +363,52 @@ def test_a_broken_pipe_loses_its_lines_and_the_next_output_gets_them(memory: Mem
     os.close(writer)
 
 
-@pytest.mark.parametrize(
-    ("rotation", "private", "mode"),
-    [(None, False, 0o640), (None, True, 0o600), (Rotation(), False, 0o600)],
-)
-def test_who_may_read_a_log_file(tmp_path: Path, rotation: Rotation | None, private: bool, mode: int) -> None:
+@pytest.mark.parametrize("rotation", [None, Rotation()])
+def test_only_its_owner_may_read_a_log_file(tmp_path: Path, rotation: Rotation | None) -> None:
     path = tmp_path / "etcd.log"
-    before = os.umask(0o027)
+    before = os.umask(0o022)
     try:
         for _ in range(2):
-            sink = File(str(path), rotation, private=private)
+            sink = File(str(path), rotation)
             sink.write(1, b"line\n")
             sink.close()
     finally:
         os.umask(before)
     assert path.read_bytes() == b"line\nline\n"
-    assert path.stat().st_mode & 0o777 == mode
+    assert path.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("rotation", [None, Rotation()])
+@pytest.mark.parametrize("change", ["deleted", "renamed", "replaced"])
+def test_lines_go_to_the_path_after_their_file_has_left_it(
+    tmp_path: Path, rotation: Rotation | None, change: str
+) -> None:
+    path = tmp_path / "etcd.log"
+    sink = File(str(path), rotation)
+    path.chmod(0o640)
+    sink.write(1, b"before\n")
+    path.rename(tmp_path / "old")
+    if change == "deleted":
+        (tmp_path / "old").unlink()
+    elif change == "replaced":
+        path.touch(0o600)
+    assert sink.write(1, b"after\n")
+    sink.close()
+    assert path.read_bytes() == b"after\n"
+    assert path.stat().st_mode & 0o777 == (0o600 if change == "replaced" else 0o640)
+
+
+def test_without_its_folder_a_line_counts_as_written_only_while_the_old_file_has_a_name(
+    tmp_path: Path,
+) -> None:
+    (tmp_path / "logs").mkdir()
+    sink = File(str(tmp_path / "logs" / "audit"), None)
+    moved = (tmp_path / "logs").rename(tmp_path / "moved") / "audit"
+    assert sink.write(1, b"kept\n")
+    assert moved.read_bytes() == b"kept\n"
+    moved.unlink()
+    assert not sink.write(1, b"lost\n")
+    sink.close()
 
 
 def test_a_rotated_file_has_the_mode_that_the_old_one_was_given(tmp_path: Path) -> None:

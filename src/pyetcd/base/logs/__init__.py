@@ -13,6 +13,7 @@ Rules:
   never blocks. See `sinks`.
 * Logging never raises. A closed pipe, a full disk or an odd field value loses the line at worst.
 * Values are rendered as in Go: a `timedelta` as `1m30s`, bytes as text, an exception as its message.
+* Long texts are abridged and unprintable characters escaped (`texts`), so fields may hold a client's text.
 * Callers must not pass secrets, because nothing here can detect them.
 
 The implementation is in `lines`, which is imported on first use, because etcdctl needs only `base.gotext`.

@@ -1,7 +1,7 @@
 """Appends to log files, and optionally rotates them by size.
 
-A plain log file is as readable as the umask allows, so that log shippers can read it. A rotated or private
-file is created for its owner only. Rotation preserves a mode or owner that was changed later.
+A file is created for its owner only, because logs name keys and users. If it is rotated, renamed or deleted,
+the next line creates a new one at its path, with the mode and the owner that the old one had by then.
 
 Rotation follows lumberjack, the library that etcd uses. Before a line would exceed the size limit, the file
 is renamed to `name-2026-11-24T00-00-00.000.ext`. Backups beyond a number or an age are removed. With
@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     import subprocess
 
-_FOR_ALL: Final = 0o666
 _FOR_ITS_OWNER: Final = 0o600
 _DAY_SECONDS: Final = 86_400
 _STAMP: Final = "%Y-%m-%dT%H-%M-%S"
@@ -52,15 +51,13 @@ class Rotation(NamedTuple):
 class File:
     """A sink that writes to a file. The constructor raises OSError if it cannot open the file."""
 
-    def __init__(self, path: str, rotation: Rotation | None, *, private: bool = False) -> None:
-        self._path = path
+    def __init__(self, path: str, rotation: Rotation | None, *, makes_folder: bool = False) -> None:
+        # A program with an embedded member may change its directory.
+        self._path = path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
         self._rotation = rotation
-        self._limit_bytes = rotation.max_megabytes << 20 if rotation is not None else 0
+        self._makes_folder = makes_folder
         self._gzip: subprocess.Popen[bytes] | None = None
-        if rotation is not None and not private:  # an audit log must not miss its volume unnoticed
-            _make_folder(path)
-        self._fd = _open(path, _FOR_ALL if rotation is None and not private else _FOR_ITS_OWNER)
-        self._size_bytes = os.fstat(self._fd).st_size
+        self._fd = self._open(path)
         self._is_torn = False  # a full disk took only part of the last line
         if rotation is not None:
             self._tidy(rotation)
@@ -70,19 +67,15 @@ class File:
 
     def write_all(self, data: bytes) -> bool:
         """Append whole lines. Return False if they were not written completely."""
-        if (
-            self._rotation is not None
-            and self._size_bytes + len(data) > self._limit_bytes
-            and self._size_bytes
-        ):
-            self._rotate(self._rotation)
-        if self._is_torn and self._size_bytes:
-            data = b"\n" + data
         try:
+            size_bytes, rotation = self._follow_path(), self._rotation
+            if rotation is not None and size_bytes and size_bytes + len(data) > rotation.max_megabytes << 20:
+                size_bytes = self._rotate(rotation)
+            if self._is_torn and size_bytes:
+                data = b"\n" + data
             written = os.write(self._fd, data)
         except OSError:
             return False
-        self._size_bytes += written
         self._is_torn = written < len(data) and not data[:written].endswith(b"\n")
         return written == len(data)
 
@@ -94,23 +87,43 @@ class File:
         if self._gzip is not None:
             self._gzip.wait()
 
-    def _rotate(self, rotation: Rotation) -> None:
-        old = None
+    def _open(self, path: str) -> int:
+        if self._makes_folder:
+            os.makedirs(os.path.dirname(path) or ".", 0o755, exist_ok=True)
+        return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, _FOR_ITS_OWNER)
+
+    def _follow_path(self) -> int:
+        """Open the path anew if it no longer leads to the open file. Return the size of the file to write to.
+
+        If the path cannot be opened, a renamed file still takes the lines. For a deleted one, raise OSError.
+        """
+        named = held = None
+        with suppress(OSError):
+            named = os.stat(self._path)
         with suppress(OSError):  # some file systems cannot examine a file that was renamed or removed
-            old = os.fstat(self._fd)
+            held = os.fstat(self._fd)
+        if named is not None and held is not None and os.path.samestat(named, held):
+            return held.st_size
         try:
-            _make_folder(self._path)
-            with suppress(FileNotFoundError):  # somebody has removed the file
-                os.rename(self._path, self._backup_name(rotation))
-            fd = _open(self._path, _FOR_ITS_OWNER)
+            fd = self._open(self._path)
         except OSError:
-            return  # keep writing to the old file rather than losing lines
-        if old is not None:
-            _inherit(fd, old)
-        os.close(self._fd)
-        self._fd = fd
-        self._size_bytes = 0
-        self._tidy(rotation)
+            if held is None or not held.st_nlink:
+                raise
+            return held.st_size
+        if named is None and held is not None:
+            _inherit(fd, held)
+        old, self._fd = self._fd, fd
+        os.close(old)
+        return 0 if named is None else named.st_size
+
+    def _rotate(self, rotation: Rotation) -> int:
+        """Return what `_follow_path` does. A file that cannot be renamed grows, rather than losing lines."""
+        with suppress(OSError):
+            os.rename(self._path, self._backup_name(rotation))
+        size_bytes = self._follow_path()
+        if not size_bytes:
+            self._tidy(rotation)
+        return size_bytes
 
     def _backup_name(self, rotation: Rotation) -> str:
         now = time.time()
@@ -155,15 +168,6 @@ class File:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
-
-
-def _make_folder(path: str) -> None:
-    """Create the missing folders above a file."""
-    os.makedirs(os.path.dirname(path) or ".", 0o755, exist_ok=True)
-
-
-def _open(path: str, mode: int) -> int:
-    return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, mode)
 
 
 def _inherit(fd: int, old: os.stat_result) -> None:

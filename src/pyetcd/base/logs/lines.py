@@ -19,6 +19,7 @@ from typing import Final
 
 from pyetcd.base.gotext import duration
 from pyetcd.base.logs.sinks import DescriptorSink, Outlet
+from pyetcd.base.logs.texts import abridged, printable
 from pyetcd.base.logs.thread import Sink
 
 DEBUG: Final = 0
@@ -39,6 +40,7 @@ _PYTHON: Final = os.path.dirname(contextmanager.__code__.co_filename)
 _SAMPLE_FIRST: Final = 100
 _SAMPLE_EVERY: Final = 100
 _SAMPLE_MESSAGES_MAX: Final = 4096
+_DEPTH_MAX: Final = 8  # of nested fields, which may form a cycle
 _CLOSE_SECONDS: Final = 1.0  # how long a slow output may take for its remaining lines
 
 Fields = Mapping[str, object]
@@ -122,7 +124,7 @@ class _Output:
             caller = f"{log.room}/compiled:0"
         else:
             caller = f"{self._caller(filename)}:{frame.f_lineno}"
-        stamp = self._clock.text(now_ns)
+        stamp, msg = self._clock.text(now_ns), abridged(msg)
         if self.console:
             line = _console_line(_NAMES[level], stamp, log.logger, caller, msg, fields)
         else:
@@ -215,42 +217,38 @@ def _render(value: object) -> object:
     return str(value)
 
 
-_compact = json.JSONEncoder(
-    ensure_ascii=False, separators=(",", ":"), default=_render, check_circular=False, allow_nan=False
-).encode
+_compact = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
 _string = json.encoder.encode_basestring
-_spaced = json.JSONEncoder(ensure_ascii=False, default=_render, check_circular=False, allow_nan=False).encode
+_spaced = json.JSONEncoder(ensure_ascii=False, check_circular=False).encode
 
 
 def _encode(encode: Callable[[object], str], fields: Fields) -> str:
-    try:
-        return encode(fields)
-    except TypeError, ValueError, RecursionError:
-        # Non-string keys, cycles and NaN are rare. A simplified value is better than a lost line.
-        return encode(_plain(fields, 8))
+    return printable(encode(_plain(fields, _DEPTH_MAX)))
 
 
 def _plain(value: object, depth: int) -> object:
-    """Make `value` encodable: NaN and infinities become zap's strings, and nesting is cut at `depth`."""
+    """Make `value` encodable: texts are abridged, NaN and infinities become zap's strings, and nesting is cut
+    at `depth`."""
     if depth == 0:
         return f"<{type(value).__name__}>"
     if isinstance(value, float):
         if math.isfinite(value):
             return value
         return "NaN" if math.isnan(value) else ("+Inf" if value > 0 else "-Inf")
-    if value is None or isinstance(value, str | int):
+    if value is None or isinstance(value, int):
         return value
-    rendered = value if isinstance(value, dict | list) else _render(value)
+    rendered = value if isinstance(value, str | dict | list) else _render(value)
     if isinstance(rendered, dict):
         return {str(key): _plain(item, depth - 1) for key, item in rendered.items()}
     if isinstance(rendered, list):
         return [_plain(item, depth - 1) for item in rendered]
-    return rendered
+    return abridged(str(rendered))
 
 
 def _json_line(level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None) -> str:
     named = f'"logger":"{logger}",' if logger else ""
-    head = f'{{"level":"{level}","ts":"{stamp}",{named}"caller":{_string(caller)},"msg":{_string(msg)}'
+    message = printable(_string(msg))
+    head = f'{{"level":"{level}","ts":"{stamp}",{named}"caller":{_string(caller)},"msg":{message}'
     if not fields:
         return head + "}\n"
     return f"{head},{_encode(_compact, fields)[1:]}\n"
@@ -258,6 +256,7 @@ def _json_line(level: str, stamp: str, logger: str, caller: str, msg: str, field
 
 def _console_line(level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None) -> str:
     """Use zap's console format: tab-separated, fields as spaced JSON, a stack trace on separate lines."""
+    msg = printable(msg)
     if logger:
         caller = f"{logger}\t{caller}"
     if not fields:
@@ -265,6 +264,7 @@ def _console_line(level: str, stamp: str, logger: str, caller: str, msg: str, fi
     stack = fields.get("stacktrace")
     if stack is None:
         return f"{stamp}\t{level}\t{caller}\t{msg}\t{_encode(_spaced, fields)}\n"
+    stack = "\n".join(map(printable, abridged(str(stack)).split("\n")))
     rest = {key: value for key, value in fields.items() if key != "stacktrace"}
     return f"{stamp}\t{level}\t{caller}\t{msg}\t{_encode(_spaced, rest)}\n{stack}\n"
 

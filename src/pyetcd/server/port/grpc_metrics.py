@@ -10,12 +10,14 @@ reaches an interceptor. The last, failing read of a bidirectional stream counts 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Final
 
 from google.protobuf.descriptor import MethodDescriptor
 
+from pyetcd.base.logs.texts import printable
 from pyetcd.base.metrics import Family, HistogramVec, Number, Registry, Table
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
 from pyetcd.proto.errors import CODE_NAMES
@@ -141,9 +143,11 @@ class GrpcMetrics:
         return ended
 
     def _by_caller(self) -> list[tuple[tuple[str, str], int]]:
-        unary = [((version, "unary"), count) for version, count, _ in self._callers() if count]
-        streams = [((version, "stream"), count) for version, _, count in self._callers() if count]
-        return unary + streams
+        counts: Counter[tuple[str, str]] = Counter()  # two versions may have one printable form
+        for version, unary, streams in self._callers():
+            counts[printable(version), "unary"] += unary
+            counts[printable(version), "stream"] += streams
+        return [row for row in counts.items() if row[1]]
 
     def _fill(self, family: HistogramVec) -> None:
         for key, at_once, (_, _, row) in zip(self._keys, self._at_once, self._rows(), strict=True):

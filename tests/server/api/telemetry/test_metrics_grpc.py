@@ -126,3 +126,9 @@ def test_recipes_are_shown_from_their_first_call_on() -> None:
     assert wire.lines("grpc_server_started_total", lock) == ["2"]
     assert wire.lines("grpc_server_handled_total", lock) == ["1"], "of the code it ended with"
     assert wire.lines("grpc_server_handling_seconds_count", lock, extensive=True) == ["1"]
+
+
+def test_a_version_with_control_characters_is_spelt_out_in_one_series() -> None:
+    wire = Wire()
+    wire.callers = [("\x9b", 4, 0), (r"\u009b", 1, 0)]
+    assert wire.lines("etcd_server_client_requests_total", r'client_api_version="\\u009b"') == ["5"]

@@ -25,6 +25,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd._native import FAILURES, HttpRequest, HttpResponse, Meta
 from pyetcd.base import logs
+from pyetcd.base.logs.texts import abridged
 from pyetcd.base.runtime.call_ids import is_local
 from pyetcd.member.client_requests.callers import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError
@@ -206,7 +207,7 @@ class Audit:
             line["request"] = fields
         line["code"] = CODE_NAMES[code] if 0 <= code < len(CODE_NAMES) else str(code)
         if message:
-            line["error"] = message
+            line["error"] = abridged(message)
         line |= result or {}
         line["seconds"] = round(seconds, 6)
         self._lines.write(json.dumps(line, separators=(",", ":")).encode())

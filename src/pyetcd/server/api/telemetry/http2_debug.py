@@ -12,6 +12,7 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.base.gotext import quote
+from pyetcd.base.logs.texts import abridged
 from pyetcd.server.port.dispatch import Admit, OpenStream, Stream
 
 VARIABLE: Final = "GODEBUG"
@@ -30,7 +31,7 @@ class Authorities:
 
     def _note(self, meta: Meta) -> None:
         when = time.strftime("%Y/%m/%d %H:%M:%S")
-        name = quote(meta.authority)
+        name = quote(abridged(meta.authority))
         self._write(f'{when} http2: decoded hpack field header field ":authority" = {name}\n')
 
     def admission(self, others: Callable[[], Admit | None]) -> Callable[[], Admit | None]:

@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd.base import logs
 from pyetcd.base.logs import duration
+from pyetcd.base.logs.texts import abridged, printable
 from pyetcd.member.telemetry.request_text import request_text
 from pyetcd.proto.errors import CODE_NAMES, OK
 from pyetcd.proto.rpc_pb2 import (
@@ -83,7 +84,7 @@ class RecentRequests:
         status = "OK" if code == OK else f"{CODE_NAMES[code] if code < len(CODE_NAMES) else code}: {message}"
         text = _text(path, payload) if isinstance(payload, bytes) else ""
         remote = meta.peer if meta is not None else ""
-        ended = _Ended(logs.ago(seconds), seconds, path, remote, text, status)
+        ended = _Ended(logs.ago(seconds), seconds, path, remote, printable(text), printable(abridged(status)))
         buckets = self._families[_family(path)]
         for place, least in enumerate(_SECONDS):
             if seconds >= least:

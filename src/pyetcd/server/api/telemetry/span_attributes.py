@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError, Message
 
+from pyetcd.base.logs.texts import abridged
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -60,7 +61,7 @@ def inner_of_message(path: str, payload: bytes) -> tuple[Inner | None, bool]:
 
 
 def _text(key: bytes) -> str:
-    return key.decode(errors="replace")
+    return abridged(key.decode(errors="replace"))
 
 
 def _range(request: RangeRequest) -> Attributes:
