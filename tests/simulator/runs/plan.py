@@ -348,7 +348,7 @@ def _settings(choice: random.Random, *, may_archive: bool) -> dict[str, Any]:
         "max_request_bytes": _usually(choice, 1_572_864, 32 << 10, 256 << 10),
         "watch_progress_notify_interval_seconds": choice.choice((0.0, 0.5, 3.0)),
         "max_txn_ops": _usually(choice, 128, 16, 1000),
-        "auth_token": _usually(choice, "simple", "jwt,sign-method=HS256,priv-key={secret}"),
+        "auth_token": _usually(choice, "simple", "jwt,sign-method=HS256,priv-key={secret},ttl=5m"),
         "auth_token_ttl_seconds": _usually(choice, 300, 5),
         "password_cache_ttl_seconds": _usually(choice, 0.0, 10.0),
         "max_requests_per_user": choice.choice((0,) * 9 + (100,)),

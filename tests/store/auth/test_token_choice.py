@@ -30,6 +30,19 @@ def test_only_a_signed_token_outlives_the_member_that_issued_it(text: str, outli
     assert (made(text).caller(token, 1) is not None) == outlives_its_member
 
 
+@pytest.mark.parametrize(("option", "flag", "seconds"), [("", 3, 3), ("", 0, 300), (",ttl=1m", 3, 60)])
+def test_a_signed_token_lasts_as_long_as_its_option_or_else_the_flag_says(
+    option: str, flag: int, seconds: int
+) -> None:
+    now = 1e9
+    tokens = make_tokens(SIGNED + option, flag, lambda: 0.0, lambda: now, random.Random(1), str.encode)
+    token = tokens.assign("alice", 1, "", 7, True)
+    now += seconds - 1
+    assert tokens.caller(token, 1) is not None
+    now += 2
+    assert tokens.caller(token, 1) is None
+
+
 def test_without_a_kind_no_token_is_issued() -> None:
     with pytest.raises(errors.AUTH_FAILED):
         made("").assign("alice", 1, "", 7, True)

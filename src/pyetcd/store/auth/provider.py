@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 
 from pyetcd.base import logs
-from pyetcd.store.auth.simple_tokens import SimpleTokens
+from pyetcd.store.auth.simple_tokens import DEFAULT_TTL_SECONDS, SimpleTokens
 from pyetcd.store.auth.tokens import INVALID_OPTIONS, BadTokenOptions, NoTokens, Tokens
 
 _log = logs.get("auth")
@@ -22,7 +22,7 @@ def make_tokens(
 ) -> Tokens:
     """Return the token provider, or raise BadTokenOptions.
 
-    `ttl_seconds` applies to simple tokens. `chance` must be cryptographically secure.
+    `ttl_seconds` is `--auth-token-ttl`, or 0 for its default. `chance` must be cryptographically secure.
     """
     kind, *pairs = text.split(",")
     options: dict[str, str] = {}
@@ -38,7 +38,7 @@ def make_tokens(
     if kind == "jwt":
         from pyetcd.store.auth.signed_tokens import signed_tokens  # PyJWT is loaded only if it is needed
 
-        return signed_tokens(options, read, unix)
+        return signed_tokens(options, read, unix, ttl_seconds or DEFAULT_TTL_SECONDS)
     if kind == "":
         return NoTokens()
     _log.warn("unknown token type", {"type": kind, "error": INVALID_OPTIONS})

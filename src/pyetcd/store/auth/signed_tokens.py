@@ -18,11 +18,11 @@ from pyetcd.base.gotext import os_error, parse_duration_ns
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.store.auth.caller import Caller
 from pyetcd.store.auth.signing import METHODS, CannotSign, Signer, signer
+from pyetcd.store.auth.simple_tokens import DEFAULT_TTL_SECONDS
 from pyetcd.store.auth.token_form import NO_METHOD, WrongToken, decoded, encoded
 from pyetcd.store.auth.tokens import INVALID_OPTIONS, BadTokenOptions, fingerprint
 
 VERIFY_ONLY: Final = "auth: token signing attempted with verify-only key"
-DEFAULT_TTL_SECONDS: Final = 300.0
 KNOWN_OPTIONS: Final = ("sign-method", "pub-key", "priv-key", "ttl")
 VERIFIED_MAX: Final = 10_000
 TOKEN_CHARACTERS_MAX: Final = 8 << 10  # longer tokens are not cached
@@ -101,11 +101,17 @@ def _go_text(text: str) -> str:
 
 
 def signed_tokens(
-    options: Mapping[str, str], read: Callable[[str], bytes], unix: Callable[[], float]
+    options: Mapping[str, str],
+    read: Callable[[str], bytes],
+    unix: Callable[[], float],
+    ttl_seconds: float = DEFAULT_TTL_SECONDS,
 ) -> SignedTokens:
-    """Create the provider from its options, or raise BadTokenOptions. `read` returns a file's bytes."""
+    """Create the provider from its options, or raise BadTokenOptions. `read` returns a file's bytes.
+
+    `ttl_seconds` applies unless the options have a `ttl`.
+    """
     try:
-        ttl = parse_duration_ns(options["ttl"]) / 1e9 if options.get("ttl") else DEFAULT_TTL_SECONDS
+        ttl = parse_duration_ns(options["ttl"]) / 1e9 if options.get("ttl") else ttl_seconds
         public = read(options["pub-key"]) if options.get("pub-key") else b""
         private = read(options["priv-key"]) if options.get("priv-key") else b""
         method = options.get("sign-method", "")
