@@ -147,7 +147,8 @@ def etcd(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp
         ),
         (
             ["--cors=abc"],
-            'invalid value "abc" for flag -cors: URL scheme must be http, https, unix, or unixs: abc',
+            'invalid value "abc" for flag -cors: '
+            "an origin has a scheme, one host and no path, such as https://ui.example.com: abc",
         ),
     ],
 )

@@ -23,8 +23,9 @@ from pyetcd.config.assemble import finished, with_fields
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.features import FeatureError, FeatureGates
 from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
-from pyetcd.config.flags import Settings, UrlKeyError, parse_unique_urls, read_value
+from pyetcd.config.flags import Settings, UrlKeyError, read_value
 from pyetcd.config.go_yaml import NotYaml, load, top_level_keys
+from pyetcd.config.origins import parse_origins
 from pyetcd.config.protections import PROTECTIONS, lacking
 from pyetcd.config.server_config import DEFAULT_INITIAL_CLUSTER, ServerConfig
 from pyetcd.net.urls import UrlError, parse_urls
@@ -249,7 +250,7 @@ def _read_list(name: str, kind: ValueKind, text: str) -> object:
     try:
         if kind is ValueKind.URLS:
             return parse_urls(text.split(","))
-        return (text,) if text == "*" else tuple(url.text for url in parse_unique_urls(text))
+        return parse_origins(text)
     except UrlError as error:
         raise UrlKeyError(f"unexpected error setting up {name}: {error}") from None
 

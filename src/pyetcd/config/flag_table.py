@@ -24,7 +24,7 @@ class ValueKind(Enum):
     MILLISECONDS = auto()  # parsed like UINT
     DURATION = auto()  # Go duration on the command line, nanoseconds in the file, seconds in the field
     URLS = auto()
-    ORIGINS = auto()  # URLs or `*`
+    ORIGINS = auto()  # origins or `*`
     STRINGS = auto()  # comma-separated, order kept
     UNIQUE = auto()  # comma-separated, sorted, each once
     FEATURES = auto()
@@ -648,7 +648,7 @@ _SECURITY_FLAGS: Final = (
         "cors",
         ValueKind.ORIGINS,
         field="cors",
-        help="Origins of the web pages that may call, with ports, comma-separated (default: none; *: all).",
+        help="Origins of the web pages and tools that may call, comma-separated (default: none; *: all).",
     ),
     Flag(
         "host-whitelist",
@@ -692,7 +692,7 @@ _AUTH_FLAGS: Final = (
         ValueKind.UINT,
         field="auth_token_ttl_seconds",
         shown="300",
-        help="Seconds a simple token lives unused.",
+        help="Seconds a simple token lives unused, or a signed one without the option ttl.",
     ),
     Flag(
         "password-cache-ttl",

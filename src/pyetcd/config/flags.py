@@ -28,6 +28,7 @@ from pyetcd.base.logs import quote
 from pyetcd.config import quotas
 from pyetcd.config.features import FeatureError, FeatureGates
 from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
+from pyetcd.config.origins import parse_origins
 from pyetcd.config.sizes import parse_size
 from pyetcd.net.passwords import without_passwords
 from pyetcd.net.urls import Url, UrlError, parse_urls
@@ -165,7 +166,7 @@ def _read_as_go(flag: Flag, text: str, before: Value | None) -> Value | None:
         # As in etcd, an empty list is accepted and changes nothing.
         return parse_unique_urls(text) if text else None
     if kind is ValueKind.ORIGINS:
-        return (text,) if text == "*" else tuple(url.text for url in parse_unique_urls(text))
+        return parse_origins(text)
     if kind is ValueKind.STRINGS:
         return tuple(text.split(","))
     if kind is ValueKind.UNIQUE:

@@ -45,10 +45,13 @@ def debug_variables(target: Target, tls: Tls | None, seconds: float) -> dict[str
 def learners_max_at(target: Target, tls: Tls | None, seconds: float) -> int:
     """Return a member's `--max-learners`, or 0 if that is unknown.
 
-    No request tells this limit, but a member shows its command line. The default counts only if that has
-    the member's other settings, because they may also come from variables or from a file.
+    No request tells this limit, and a Go member shows only its command line. The default counts only if that
+    has the member's other settings, because they may also come from variables or from a file.
     """
-    words = " ".join(debug_variables(target, tls, seconds).get("cmdline", ()))
+    variables = debug_variables(target, tls, seconds)
+    if isinstance(limit := variables.get("pyetcd_learners_max"), int):
+        return limit
+    words = " ".join(variables.get("cmdline", ()))
     if limits := re.findall(r"-max-learners[= ](\d+)", words):
         return int(limits[-1])
     return int("-advertise-client-urls" in words and "-config-file" not in words)

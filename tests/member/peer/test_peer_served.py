@@ -78,6 +78,14 @@ def test_a_web_page_cannot_pose_as_a_peer(net: Net, method: str, path: str, adde
     run(work())
 
 
+def test_the_fetch_of_node_is_no_web_page(net: Net) -> None:
+    async def work() -> None:
+        added = {"accept_language": "*", "sec_fetch_mode": "cors"}
+        assert (await asked(Member(1), "POST", "/raft", HEARTBEAT, **added))[0] == 204
+
+    run(work())
+
+
 @pytest.mark.parametrize("version", ["3.0.0", "3.7.9", "3.8.0-alpha.0", "4.1.0+git", "3.4.27-rc.1"])
 def test_other_versions_fit(net: Net, version: str) -> None:
     async def work() -> None:

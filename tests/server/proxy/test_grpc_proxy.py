@@ -269,6 +269,22 @@ def test_health_and_metrics_are_the_members_and_its_own(running: Proxy) -> None:
     assert json.load(ill.value) == {"health": "false", "reason": "no connection to proxy"}
 
 
+def test_the_metrics_name_no_prefix_and_their_port_has_no_profiles(member: Server, tmp_path: Path) -> None:
+    def page(url: str) -> bytes:
+        with urllib.request.urlopen(url, timeout=SECONDS) as answer:
+            return bytes(answer.read())
+
+    metrics = f"http://127.0.0.1:{free_port()}"
+    flags = f"--endpoints={member.client_url}", f"--metrics-addr={metrics}", "--enable-pprof"
+    with proxy("grpc-proxy", tmp_path, *flags) as started, grpc.insecure_channel(started.address) as channel:
+        for number in range(200):
+            put(channel, b"/customers/%d" % number, bytes(1000))
+        assert b"/customers/" in page(f"{member.client_url}/metrics")
+        assert b"/customers/" not in page(f"{metrics}/metrics") + page(f"http://{started.address}/metrics")
+        with pytest.raises(urllib.error.HTTPError, match="404"):
+            page(f"{metrics}/debug/pprof/cmdline")
+
+
 def test_a_namespace_is_all_its_clients_see(member: Server, tmp_path: Path) -> None:
     endpoints = f"--endpoints={member.client_url}"
     with proxy("grpc-proxy", tmp_path, endpoints, "--namespace=in/") as started:

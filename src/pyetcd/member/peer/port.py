@@ -18,6 +18,7 @@ from pyetcd.member.peer import replies
 from pyetcd.member.peer.seams import PeerRefusal
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.peer.wire import RAFT_PATH, PeerWire
+from pyetcd.net.browsers import is_from_a_browser
 from pyetcd.net.listen import Listener
 
 if TYPE_CHECKING:
@@ -29,8 +30,6 @@ Guard = Callable[[str, "HttpRequest", "Meta"], Response | None]
 """Takes the decoded path first. Returns the response that refuses the request, or None."""
 
 TASKS_MAX: Final = 1_000
-# A page whose name is pointed at the member could pose as a peer. It cannot drop these, and peers send none.
-BROWSER_HEADERS: Final = ("origin", "accept-language")
 
 _log = logs.get("peer")
 
@@ -77,7 +76,8 @@ class PeerPort:
         if self.is_starting and request.target.startswith(RAFT_PATH):
             replies.error(self._wire.server, call, 503, "the member is starting")
             return
-        if any(name in BROWSER_HEADERS for name, _ in request.headers):
+        # A page whose name is pointed at the member could pose as a peer.
+        if is_from_a_browser(request.headers) or any(name == "origin" for name, _ in request.headers):
             replies.error(self._wire.server, call, 403, "the peer port serves no web pages")
             return
         path = unquote(request.target.partition("?")[0])

@@ -128,7 +128,7 @@ PATHS: Final = (
     HttpPath("/readyz/", _PROBED, Need.NOBODY),
     HttpPath("/metrics", _PROBED, Need.NOBODY),  # only root on a client port sees the private families
     HttpPath("/version", Port.CLIENT, Need.NOBODY),
-    HttpPath("/debug/vars", Port.CLIENT, Need.NOBODY),
+    HttpPath("/debug/vars", Port.CLIENT, Need.NOBODY),  # only root sees the flags
     HttpPath("/debug/pprof/", Port.CLIENT, Need.ROOT),  # tracing allocations slows the member down
     HttpPath("/debug/requests", Port.CLIENT, Need.ROOT),  # shows every user's keys
     HttpPath("/debug/events", Port.CLIENT, Need.ROOT),

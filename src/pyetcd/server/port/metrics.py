@@ -15,6 +15,8 @@ from pyetcd._native import FAILURES
 from pyetcd.base.metrics import CONTENT_TYPE, Registry, Row
 from pyetcd.server.port.http_reply import Reply
 
+PUBLIC_QUERY: Final = "public"  # `/metrics?public` omits the private families, whoever asks
+
 _FAST: Final = 1
 _GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
 

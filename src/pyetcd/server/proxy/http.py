@@ -1,8 +1,9 @@
 """Serves the proxy's plain HTTP paths: health and metrics of the cluster and, under `/proxy/`, its own.
 
-`/metrics` is fetched from one endpoint, which is chosen at startup. `/health` reads a key over the proxy's
-connections to the cluster. `/proxy/health` reads and watches through the proxy's advertised address, so it
-fails when clients would fail.
+`/metrics` is fetched from one endpoint, which is chosen at startup. It lacks the private families, because
+the member would show them by the proxy's rights instead of the caller's. `/health` reads a key over the
+proxy's connections to the cluster. `/proxy/health` reads and watches through the proxy's advertised address,
+so it fails when clients would fail.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from pyetcd.proto.errors import PERMISSION_DENIED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse
 from pyetcd.server.port.failures import Failures
 from pyetcd.server.port.http_reply import NOT_ALLOWED, NOT_FOUND, Reply
-from pyetcd.server.port.metrics import Scrapes
+from pyetcd.server.port.metrics import PUBLIC_QUERY, Scrapes
 from pyetcd.server.port.pprof import PREFIX, Profiles
 from pyetcd.server.proxy.calls import CallContext, Kv, ask
 from pyetcd.server.proxy.kv import RANGE
@@ -141,7 +142,7 @@ class Routes:
     def handle(self, call: int, request: HttpRequest, meta: Meta, server: Server | None = None) -> None:
         """Answer a request that arrived at `server`, by default the clients' server."""
         raw, _, query = request.target.partition("?")
-        answer = self._answer(unquote(raw), query, request)
+        answer = self._answer(unquote(raw), query, request, is_for_clients=server is None)
         if isinstance(answer, Reply):
             self._send(server or self._server, call, answer)
         elif len(self._tasks) >= TASKS_MAX:
@@ -158,7 +159,9 @@ class Routes:
         if future is not None and not future.done():
             future.set_result(response)
 
-    def _answer(self, path: str, query: str, request: HttpRequest) -> Reply | Coroutine[None, None, Reply]:
+    def _answer(
+        self, path: str, query: str, request: HttpRequest, *, is_for_clients: bool
+    ) -> Reply | Coroutine[None, None, Reply]:
         if path == "/metrics":
             return self._metrics()
         if path == "/proxy/metrics":
@@ -169,7 +172,7 @@ class Routes:
                 _log.warn("/health error", {"status-code": 405})
                 return NOT_ALLOWED
             return self._judged(self._health if path == "/health" else self._proxy_health)
-        if self._profiles is not None and path.startswith(PREFIX):
+        if is_for_clients and self._profiles is not None and path.startswith(PREFIX):
             return self._profiles.answer(path, query)
         return NOT_FOUND
 
@@ -191,7 +194,13 @@ class Routes:
             tls = self._tls or ClientTls()
         try:
             call = self._server.dial(
-                target.address, "GET", "/metrics", [], tls=tls, connect_timeout=5.0, timeout=FETCH_SECONDS
+                target.address,
+                "GET",
+                f"/metrics?{PUBLIC_QUERY}",
+                [],
+                tls=tls,
+                connect_timeout=5.0,
+                timeout=FETCH_SECONDS,
             )
         except ValueError:
             return Reply.error(500, "Internal server error")

@@ -13,7 +13,9 @@ import pytest
 from pyetcd._native import Meta
 from pyetcd.base import logs
 from pyetcd.base.metrics import Counter, Registry
-from pyetcd.proto.errors import EtcdError
+from pyetcd.config.origins import parse_origins
+from pyetcd.net.urls import UrlError
+from pyetcd.proto.errors import USER_EMPTY, EtcdError
 from pyetcd.server.api.plain_http import paths as http
 from pyetcd.server.api.plain_http.access import AllowedHosts
 from pyetcd.server.api.plain_http.health import HealthChecks
@@ -377,11 +379,70 @@ WEBSOCKET = {"connection": "Upgrade", "upgrade": "websocket"}
         ("http://a:80", {"origin": "http://a", **BROWSER}, 200),
         ("http://a:80", {"origin": "http://a:8080", **BROWSER}, 403),
         ("https://a:80", {"origin": "https://a", **BROWSER}, 403),
+        ("https://a", {"origin": "https://a", **BROWSER}, 200),
+        ("https://a", {"origin": "https://a:8443", **BROWSER}, 403),
+        ("HTTPS://UI.a:443/", {"origin": "https://ui.a", **BROWSER}, 200),
+        ("http://[::1]:81", {"origin": "http://[::1]:81", **BROWSER}, 200),
+        ("https://a,tauri://localhost", {"origin": "tauri://localhost", **BROWSER}, 200),
+        ("tauri://localhost", {"origin": "http://localhost", **BROWSER}, 403),
+        ("safari-web-extension://AB-12", {"origin": "safari-web-extension://AB-12", **BROWSER}, 200),
     ],
 )
 def test_a_web_page_needs_its_origin_listed(cors: str, headers: dict[str, str], status: int) -> None:
-    port = Port(access=AllowedHosts(cors=frozenset(cors.split())))
+    port = Port(access=AllowedHosts(cors=frozenset(parse_origins(cors) if cors else ())))
     assert port.ask("/version", host="member:2379", **headers)[0] == status
+
+
+@pytest.mark.parametrize(
+    "text", ["null", "https://*.a:443", "https://a/page", "https://a,*", "http://me:hush@a"]
+)
+def test_what_would_match_no_single_origin_is_refused(text: str) -> None:
+    with pytest.raises(UrlError, match="an origin has a scheme") as refusal:
+        parse_origins(text)
+    assert "hush" not in str(refusal.value)
+
+
+def with_secrets(**parts: Any) -> Port:
+    """Return a port whose metrics, variables and actions each have the word `secret`."""
+    port = Port(variables={"cmdline": lambda: ["secret"]}, autopilot=lambda: "secret", **parts)
+    family = port.registry.rows("named", "gauge", "A prefix.", ("prefix",))
+    family.rows, family.is_private = lambda: [(("secret",), 1)], True
+    return port
+
+
+SECRET_PATHS = ("/metrics", "/debug/vars", "/pyetcd/autopilot/actions")
+PAGE = {"accept_language": "*", "user_agent": "node"}  # a page may choose both
+
+
+@pytest.mark.parametrize(
+    ("host", "headers", "access", "is_shown"),
+    [
+        ("site:2379", PAGE, AllowedHosts(), False),
+        ("site:2379", {**PAGE, "sec_fetch_mode": "cors", "sec_fetch_site": "none"}, AllowedHosts(), False),
+        ("site:2379", {**PAGE, "sec_fetch_mode": "cors"}, AllowedHosts(), True),  # Node.js
+        ("site:2379", {"user_agent": "Prometheus/3"}, AllowedHosts(), True),
+        ("localhost:2379", PAGE, AllowedHosts(), True),
+        ("[::1]:2379", PAGE, AllowedHosts(), True),
+        ("site:2379", PAGE, AllowedHosts(host_whitelist=frozenset({"site"})), True),
+        ("site:2379", PAGE, AllowedHosts(cors=frozenset({"http://site:2379"})), True),
+    ],
+)
+def test_a_browser_under_a_foreign_name_gets_only_what_needs_no_login(
+    host: str, headers: dict[str, str], access: AllowedHosts, is_shown: bool
+) -> None:
+    port = with_secrets(access=access)
+    assert [b"secret" in port.ask(path, host=host, **headers)[2] for path in SECRET_PATHS] == [is_shown] * 3
+    assert {port.ask(path, host=host, **headers)[0] for path in ("/health", "/version", "/metrics")} == {200}
+
+
+def test_a_caller_who_is_not_root_reads_neither_flags_nor_prefixes() -> None:
+    def refuse(meta: Meta) -> None:
+        raise USER_EMPTY
+
+    port = with_secrets()
+    port.member.identity = SimpleNamespace(require_admin=refuse)
+    assert not any(b"secret" in port.ask(path)[2] for path in SECRET_PATHS)
+    assert json.loads(port.ask("/debug/vars")[2]) == {"cmdline": ["etcd"]}
 
 
 @pytest.mark.parametrize(

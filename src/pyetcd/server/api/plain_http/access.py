@@ -1,19 +1,27 @@
 """Decides which web pages and host names a client port serves, by `--cors` and `--host-whitelist`.
 
 Programs get etcd's answers, with its CORS headers. Those headers do not stop a page's simple POST or its
-websocket, so a page is refused unless the operator has allowed its origin.
+websocket, so a page is refused unless the operator has allowed its origin. A browser that may be showing a
+foreign page gets only what needs no login, even while authentication is off.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyetcd.base.logs import quote
+from pyetcd.config.origins import canonical_origin
+from pyetcd.net.browsers import is_from_a_browser
+from pyetcd.net.urls import is_ip
 from pyetcd.server.api.gateway.handshake import header, is_upgrade
 from pyetcd.server.port.http_reply import Headers
 
 if TYPE_CHECKING:
-    from pyetcd._native import HttpRequest
+    from pyetcd._native import HttpRequest, Meta
+
+FOREIGN_NAME: Final = (
+    "A browser gets this only under the member's IP address, over TLS, or under a name in --host-whitelist."
+)
 
 
 class AllowedHosts(NamedTuple):
@@ -38,12 +46,33 @@ class AllowedHosts(NamedTuple):
         )
 
     def origin_allowed(self, origin: str) -> bool:
-        """Return whether `cors` lists the origin. The flag needs a port, but browsers omit 80 and 443."""
-        with_port = origin + (":443" if origin.startswith("https:") else ":80")
-        return not self.cors.isdisjoint(("*", origin, with_port))
+        return "*" in self.cors or canonical_origin(origin) in self.cors
 
     def host_allowed(self, host: str) -> bool:
         return not self.host_whitelist or "*" in self.host_whitelist or host in self.host_whitelist
+
+    def may_be_a_foreign_page(self, request: HttpRequest, meta: Meta) -> bool:
+        """Return whether a browser has reached the member under a name that anybody may have pointed at it.
+
+        A GET to a page's own site has no origin, so it looks the same as one from the address bar.
+        """
+        if meta.is_secure or not is_from_a_browser(request.headers):
+            return False
+        authority = authority_of(request, meta)
+        host = hostname(authority)
+        is_own = host == "localhost" or is_ip(host) or host in self.host_whitelist - {"*"}
+        return not is_own and not self.origin_allowed(f"http://{authority}")
+
+
+def authority_of(request: HttpRequest, meta: Meta) -> str:
+    return meta.authority or header(request, "host")
+
+
+def hostname(authority: str) -> str:
+    """Strip the port and IPv6 brackets."""
+    if authority.startswith("["):
+        return authority[1:].partition("]")[0]
+    return authority.rpartition(":")[0] if authority.count(":") == 1 else authority
 
 
 def is_from_a_page(request: HttpRequest, authority: str) -> bool:
@@ -59,7 +88,12 @@ def is_from_a_page(request: HttpRequest, authority: str) -> bool:
 
 
 def wrong_origin(origin: str) -> str:
-    return f"A web page from {quote(origin)} may not use this server. Add its origin and port to --cors."
+    remedy = (
+        "Add its origin to --cors."
+        if canonical_origin(origin)
+        else "Serve it from a host, and add that to --cors."
+    )
+    return f"A web page from {quote(origin)} may not use this server. {remedy}"
 
 
 def wrong_host(host: str) -> str:

@@ -24,7 +24,7 @@ from pyetcd.base import logs
 from pyetcd.base.logs import quote
 from pyetcd.base.runtime.version import SERVER_VERSION
 from pyetcd.member.client_requests.holder import Holder
-from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.errors import PERMISSION_DENIED_CODE, EtcdError
 from pyetcd.server.api.gateway.handshake import header
 from pyetcd.server.api.interceptors.permissions import (
     HTTP_PATHS,
@@ -35,7 +35,15 @@ from pyetcd.server.api.interceptors.permissions import (
     require,
 )
 from pyetcd.server.api.plain_http import log_level as http_log_level
-from pyetcd.server.api.plain_http.access import AllowedHosts, is_from_a_page, wrong_host, wrong_origin
+from pyetcd.server.api.plain_http.access import (
+    FOREIGN_NAME,
+    AllowedHosts,
+    authority_of,
+    hostname,
+    is_from_a_page,
+    wrong_host,
+    wrong_origin,
+)
 from pyetcd.server.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.server.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS, Need
 from pyetcd.server.port.failures import Failures
@@ -49,7 +57,7 @@ from pyetcd.server.port.http_reply import (
     Reply,
     escaped,
 )
-from pyetcd.server.port.metrics import Scrapes
+from pyetcd.server.port.metrics import PUBLIC_QUERY, Scrapes
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
@@ -111,6 +119,7 @@ class HttpRoutes:
         self._failures = failures
         self._client = client
         self._paths = METRICS_PATHS if client is None else HTTP_PATHS
+        self._access = AllowedHosts() if client is None else client.access
         self._gateway = None if client is None else client.gateway
         self._profiles = None if client is None else client.profiles
         self._tasks: set[asyncio.Task[None]] = set()
@@ -124,8 +133,8 @@ class HttpRoutes:
             return
         headers: Headers = ()
         if (client := self._client) is not None:
-            authority, origin = meta.authority or header(request, "host"), header(request, "origin")
-            host = _hostname(authority)
+            authority, origin = authority_of(request, meta), header(request, "origin")
+            host = hostname(authority)
             if not meta.is_secure and not client.access.host_allowed(host):
                 _log.warn("rejecting HTTP request to prevent DNS rebinding attacks", {"host": host})
                 self._send(call, Reply.error(421, wrong_host(host)), ())
@@ -184,6 +193,9 @@ class HttpRoutes:
                 self._warn_of_v2(request, meta)
             self._send(call, NOT_FOUND, headers)
             return
+        if need_of(self._paths, path) is Need.ROOT and self._access.may_be_a_foreign_page(request, meta):
+            self._send(call, Reply.error(403, FOREIGN_NAME), headers)
+            return
         answer = client_refusal(self._paths, self._member.identity, path, meta) or handler()
         if isinstance(answer, Reply):
             self._send(call, answer, headers)
@@ -202,17 +214,17 @@ class HttpRoutes:
     def _handler(self, request: HttpRequest, meta: Meta, path: str, query: str) -> _Handler | None:
         """Return what would answer the request, or None if the path is unknown or its flag is not set."""
         if path == "/metrics":
-            return partial(self._scrapes.answer, header(request, "accept-encoding"), self._may_read_all(meta))
+            with_private = query != PUBLIC_QUERY and self._may_read_all(request, meta)
+            return partial(self._scrapes.answer, header(request, "accept-encoding"), with_private)
         if self._checks.knows(path):
             if request.method != "GET":
                 return partial(_not_a_health_method, path)
-            may_see_archive = partial(require, self._paths[ARCHIVE_REPORT], self._member.identity, meta)
+            may_see_archive = partial(self._require, self._paths[ARCHIVE_REPORT], request, meta)
             return partial(self._checks.answer, path, query, may_see_archive)
         if path in ("/version", "/debug/vars"):
             if request.method != "GET":
                 return lambda: NOT_ALLOWED
-            variables = {} if self._client is None else self._client.variables
-            return self._version if path == "/version" else partial(_vars, variables)
+            return self._version if path == "/version" else partial(self._variables, request, meta)
         if path == http_log_level.PATH:
             return partial(self._change_log_level, request, meta)
         client = self._client
@@ -241,12 +253,18 @@ class HttpRoutes:
             return refusal_for(error)
         return reply
 
-    def _may_read_all(self, meta: Meta) -> bool:
+    def _require(self, need: Need, request: HttpRequest, meta: Meta) -> None:
+        """Raise EtcdError unless the caller may see a part of a page that has this need."""
+        if need is not Need.NOBODY and self._access.may_be_a_foreign_page(request, meta):
+            raise EtcdError(PERMISSION_DENIED_CODE, FOREIGN_NAME)
+        require(need, self._member.identity, meta)
+
+    def _may_read_all(self, request: HttpRequest, meta: Meta) -> bool:
         """The metrics port is often open to more than the clients, so nobody there counts."""
         if self._client is None:
             return False
         try:
-            self._member.identity.require_admin(meta)
+            self._require(Need.ROOT, request, meta)
         except EtcdError:
             return False
         return True
@@ -275,6 +293,12 @@ class HttpRoutes:
         caller = self._member.identity.caller(meta)
         who = {"user-name": "" if caller is None else caller.name, "remote-addr": meta.peer}
         return http_log_level.change(request.method, request.body, who)
+
+    def _variables(self, request: HttpRequest, meta: Meta) -> Reply:
+        variables = {} if self._client is None else self._client.variables
+        if "cmdline" in variables and not self._may_read_all(request, meta):
+            variables = {**variables, "cmdline": lambda: ["etcd"]}  # flags name prefixes, and the archive
+        return _vars(variables)
 
     def _version(self) -> Reply:
         versions = {
@@ -328,13 +352,6 @@ def _without_origin(target: str) -> str:
     """The path and query of a target; proxies send whole URLs."""
     match = _ORIGIN.match(target)
     return target if match is None else target[match.end() :] or "/"
-
-
-def _hostname(host: str) -> str:
-    """Strip the port and IPv6 brackets."""
-    if host.startswith("["):
-        return host[1:].partition("]")[0]
-    return host.rpartition(":")[0] if host.count(":") == 1 else host
 
 
 def _clean(path: str) -> str:

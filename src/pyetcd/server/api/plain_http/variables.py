@@ -17,6 +17,7 @@ def variables(member: Member) -> Mapping[str, Callable[[], object]]:
         "cmdline": lambda: without_secrets(sys.argv),
         "file_descriptor_limit": lambda: resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         "memstats": _memory,
+        "pyetcd_learners_max": lambda: member.config.max_learners,
         "raft.status": lambda: _raft(member),
     }
 
