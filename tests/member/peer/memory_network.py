@@ -369,6 +369,7 @@ class FakeRaft:
         self.strangers: list[tuple[int, Sequence[str]]] = []
         self.unreachable: list[int] = []
         self.reports: list[tuple[int, bool]] = []
+        self.unchecked: list[int] = []
         self.told_removed = 0
         self.raises: Exception | None = None
         self.refuses_snapshot: Exception | None = None
@@ -403,6 +404,9 @@ class FakeRaft:
             raise self.refuses_snapshot
         self.sinks.append(self.make_sink())
         return self.sinks[-1]
+
+    def report_unchecked(self, index: int) -> None:
+        self.unchecked.append(index)
 
     def member_removed(self) -> None:
         self.told_removed += 1

@@ -169,5 +169,8 @@ class RaftMember:
         self._sink = MemorySink()
         return self._sink
 
+    def report_unchecked(self, index: int) -> None:
+        pass
+
     def member_removed(self) -> None:
         self.removed = True

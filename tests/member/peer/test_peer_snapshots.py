@@ -10,12 +10,12 @@ import pytest
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE
 from pyetcd.base.metrics import Registry
-from pyetcd.member.peer import snapshot_in, snapshot_out
+from pyetcd.member.peer import served, snapshot_in, snapshot_out
 from pyetcd.member.peer.frames import encode_framed
 from pyetcd.member.peer.seams import PeerRefusal
 from pyetcd.member.telemetry.peer_metrics import PeerMetrics
 from pyetcd.raft import InvalidMessage, Message, MessageType
-from tests.member.peer.memory_network import Data, FakeRequest, Member, Net, Sink, pair
+from tests.member.peer.memory_network import Data, FakeRequest, Flow, Member, Net, Sink, pair
 from tests.member.virtual_time import run
 from tests.support.metrics import exposed
 from tests.support.peer.exchanges import snapshot
@@ -120,6 +120,54 @@ def test_a_snapshot_arrives_whole_and_then_its_message(net: Net, printed: Callab
         '"sent database snapshot","snapshot-index":7,"remote-peer-id":"2","bytes":5000',
     ):
         assert line in lines
+
+
+@pytest.mark.parametrize(
+    "place",
+    [len(framed(snapshot())) - 1, 100_000, -5, -1],
+    ids=["message", "database", "its end", "checksum"],
+)
+def test_a_snapshot_that_changes_on_its_way_is_refused(
+    net: Net, monkeypatch: pytest.MonkeyPatch, printed: Callable[[], str], place: int
+) -> None:
+    """The receiver is new, so it has no streams with the sender."""
+    body = bytearray()
+
+    async def work() -> None:
+        one, two = Member(1), Member(2)
+        one.knows(two)
+        two.transport.add_remote(1, [one.url])
+        carry, size = one.server._carry, len(framed(snapshot())) + 200_000 + 4
+
+        def change_once(flow: Flow, data: bytes) -> None:
+            body.extend(data)
+            if len(body) - len(data) <= place % size < len(body):
+                body[place % size] ^= 1
+            carry(flow, bytes(body[len(body) - len(data) :]))
+
+        monkeypatch.setattr(one.server, "_carry", change_once)
+        for _ in range(2):
+            one.transport.send_snapshot(snapshot(), Data(200_000))
+            await asyncio.sleep(1)
+        assert one.raft.reports == [(2, False), (2, True)]
+        assert (two.raft.got, two.raft.unchecked) == ([snapshot()], [])
+        assert [sink.finished for sink in two.raft.sinks] == [False, True]
+
+    run(work())
+    assert "the snapshot has changed on its way" in printed()
+
+
+def test_a_receiver_that_takes_no_checksum_gets_none(net: Net, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(served, "TAKES_CHECKSUM", "x-other")
+
+    async def work() -> None:
+        one, two = await pair()
+        one.transport.send_snapshot(snapshot(), Data(10))
+        await asyncio.sleep(1)
+        assert two.raft.sinks[0].data == Data(10).content(0, 10)
+        assert (one.raft.reports, two.raft.unchecked) == ([(2, True)], [7])
+
+    run(work())
 
 
 def test_a_second_transfer_replaces_the_first_whose_end_raft_is_not_told(net: Net) -> None:

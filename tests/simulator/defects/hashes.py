@@ -8,6 +8,31 @@ ONCE_THERE = (
         ("member/integrity/peer_hashes.py", "return {**alike, **earlier,", "return {**hashes, **earlier,"),
         schedule="one_of_four_that_is_ahead_leaves_alone_beside_writes",
     ),
+    defect(
+        "a peer's cached hash of the latest revision ends the comparison",
+        ("member/integrity/peer_hashes.py", "                return fresh\n", "                pass\n"),
+        schedule="a_start_is_compared_although_the_latest_revision_is_compacted",
+    ),
+    defect(
+        "a member compares its own cached hash of the latest revision",
+        ("member/integrity/peer_hashes.py", "0 if is_cached and", "0 if False and"),
+        schedule="a_running_member_is_compared_although_the_latest_revision_is_compacted",
+    ),
+    defect(
+        "the hash of a compaction at revision 0 passes for the latest",
+        ("store/mvcc/hash.py", "if result.revision:", "if True:"),
+        schedule="a_compaction_at_revision_zero_causes_no_alarm",
+    ),
+    defect(
+        "a snapshot that has changed on its way is installed",
+        ("member/peer/snapshot_in.py", "self._checked.verify()", "pass"),
+        schedule="a_snapshot_that_has_changed_is_sent_again",
+    ),
+    defect(
+        "a snapshot without a checksum is not compared",
+        ("member/assembly/reacting.py", "self.self_check.doubt_snapshot()", "pass"),
+        schedule="a_snapshot_without_a_checksum_is_compared_at_once",
+    ),
 )
 
 IMAGINED = (

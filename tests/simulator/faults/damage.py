@@ -6,7 +6,7 @@ The autopilot must then heal that member, and clear the alarm.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from pyetcd.config.features import FeatureGates
@@ -71,9 +71,10 @@ async def compact(around: Surroundings, cluster: Cluster, kept: int = 0) -> None
 
 
 class Damage:
-    """The members must run with one of the `DETECTORS`."""
+    """The members must run with one of the `DETECTORS`. `stop_writing` ends the load."""
 
-    def __init__(self, around: Surroundings, cluster: Cluster) -> None:
+    def __init__(self, around: Surroundings, cluster: Cluster, stop_writing: Callable[[], None]) -> None:
+        self._stop_writing = stop_writing
         self._around = around
         self._cluster = cluster
         self._unasked_revision = 0
@@ -82,7 +83,13 @@ class Damage:
     async def until_noticed(self) -> None:
         """Raise Violation if the damage goes unnoticed. Without a sound cluster of voters, do nothing."""
         cluster = self._cluster
-        await asyncio.sleep(5.0)
+        await asyncio.sleep(3.0)
+        needs_writes = cluster.first_settings["features"].enabled("CompactHashCheck")
+        if not needs_writes and self._around.chance.random() < 0.7:  # idle, and compacted at its end
+            self._stop_writing()
+            await asyncio.sleep(1.0)
+            await compact(self._around, cluster)
+        await asyncio.sleep(2.0)
         if (
             len(cluster.machines) < 2
             or not cluster.is_calm()
@@ -99,7 +106,7 @@ class Damage:
         end = cluster.world.now + NOTICE_SECONDS
         while not self._is_noticed(victim):
             if cluster.world.now > end:
-                if self._looks_ahead_only(victim) or self._is_full_and_compacted(victim):
+                if self._looks_ahead_only(victim) or self._awaits_a_compaction(victim, config):
                     return
                 raise Violation(f"the damage of {victim.name} is not noticed by {end:.3f}")
             if self._is_undone():
@@ -159,13 +166,12 @@ class Damage:
         is_leader = victim is self._cluster.leader()
         return member is not None and is_leader and member.store.revision == self._unasked_revision
 
-    def _is_full_and_compacted(self, victim: Machine) -> bool:
-        """Whether the latest revision was compacted before the damage or by the autopilot, and no write has
-        fitted since. As in etcd, members answer for it with the hash from that compaction."""
-        store = victim.member and victim.member.store
-        if store is None or store.compact_revision != store.revision:
-            return False
-        return self._cluster.is_piloted or self._compacted_before == store.revision
+    def _awaits_a_compaction(self, victim: Machine, config: ServerConfig) -> bool:
+        """Whether only compactions are compared, and none can follow the damage: the latest revision was
+        compacted before it, and no write has fitted since."""
+        member = victim.member
+        is_compacted = member is not None and self._compacted_before == member.store.revision
+        return is_compacted and config.feature("CompactHashCheck")
 
     def _is_noticed(self, victim: Machine) -> bool:
         lines = self._cluster.journal.lines if self._cluster.is_piloted else ()  # it does not exit

@@ -189,8 +189,11 @@ class Disaster:
             await self._until_complete()
         elif self._random.random() < 0.5:
             await self._damage_a_shadow()
-        await Damage(self._around, self._cluster).until_noticed()
+        await Damage(self._around, self._cluster, self._stop_writing).until_noticed()
         await self._restore(*saved)
+
+    def _stop_writing(self) -> None:
+        self.is_stopped = True
 
     async def _damage_a_shadow(self) -> None:
         cluster, restarts = self._cluster, self._random.random() < 0.5

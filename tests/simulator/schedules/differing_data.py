@@ -12,13 +12,22 @@ from pyetcd.config.features import FeatureGates
 from pyetcd.member.health.lost_files import RESTORE_SECONDS, FilesLost
 from pyetcd.member.integrity import corruption
 from pyetcd.member.integrity.corruption import Inconsistent
+from pyetcd.member.peer import snapshot_in, snapshot_out
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseGrantResponse, PutRequest
 from pyetcd.store.cluster.datadir import DataDir, Forgotten, OtherIncarnation
 from pyetcd.store.cluster.identity import read_identity
 from pyetcd.store.cluster.incarnation import UNKNOWN
 from pyetcd.store.cluster.side_files import GaveWay
 from pyetcd.store.storage.files import OsFiles
-from tests.simulator.schedules.healing import PILOTED, behind_its_back, garble, healed, is_alarmed, settled
+from tests.simulator.schedules.healing import (
+    PILOTED,
+    SHORT_LOG,
+    behind_its_back,
+    garble,
+    healed,
+    is_alarmed,
+    settled,
+)
 from tests.simulator.schedules.healing_limits import (
     aside,
     backup,
@@ -33,6 +42,7 @@ from tests.simulator.schedules.stage import Schedule, Stage, failure_of
 from tests.simulator.world.machine import Machine
 
 OFTEN = {"corrupt_check_time_seconds": 3.0}  # without the flag, so the check stays unasked
+ASKED = {**OFTEN, "explicit": frozenset({"corrupt-check-time"})}
 AS_IN_GO = {
     "corrupt_check_time_seconds": 0.0,
     "features": FeatureGates({"InitialCorruptCheck": False, "CompactHashCheck": False}),
@@ -188,6 +198,83 @@ async def two_that_differ_raise_the_alarm_if_the_third_stays_away(stage: Stage) 
 async def two_that_differ_and_have_no_third_raise_the_alarm(stage: Stage) -> None:
     behind_its_back(await settled(stage), garble)
     await stage.until(lambda: is_alarmed(stage), "no alarm is raised")
+
+
+# The latest revision is compacted
+
+
+async def compacted_and_garbled(stage: Stage, /) -> Machine:
+    """Compact an idle cluster at its latest revision. Then change a value of a follower, and return that."""
+    leader = await settled(stage)
+    await stage.compact(leader, await stage.revision(leader))
+    await asyncio.sleep(0.5)
+    victim, _ = stage.others(leader)
+    behind_its_back(victim, garble)
+    await asyncio.sleep(0.5)
+    return victim
+
+
+async def a_start_is_compared_although_the_latest_revision_is_compacted(stage: Stage) -> None:
+    victim = await compacted_and_garbled(stage)
+    victim.stop()
+    await stage.until(lambda: not victim.is_up, "it does not stop")
+    stage.start_again(victim)
+    await stage.until(lambda: victim.is_ready or victim.failure is not None, "it neither serves nor ends")
+    assert isinstance(victim.failure, Inconsistent)
+
+
+async def a_running_member_is_compared_although_the_latest_revision_is_compacted(stage: Stage) -> None:
+    await ends_with(stage, await compacted_and_garbled(stage), Inconsistent)
+
+
+async def a_leader_compares_although_the_latest_revision_is_compacted(stage: Stage) -> None:
+    await compacted_and_garbled(stage)
+    await stage.until(lambda: is_alarmed(stage), "no alarm is raised", 10.0)
+
+
+async def a_compaction_at_revision_zero_causes_no_alarm(stage: Stage) -> None:
+    leader = await stage.leader()
+    await stage.compact(leader, 0)
+    await stage.put(leader, b"key")
+    restart(stage, stage.others(leader)[0])
+    await asyncio.sleep(8.0)
+    assert not leader.member.alarms.seen
+
+
+# A snapshot that changes on its way
+
+
+async def returns_by_a_changed_snapshot(stage: Stage, /) -> Machine:
+    """Let a follower miss some writes, change a value in the first snapshot that it gets, and return it."""
+    leader = await stage.leader()
+    victim, _ = stage.others(leader)
+    victim.kill()
+    await stage.put(leader, b"key", b"value")
+    for _ in range(12):
+        await stage.put(leader, b"other")
+    on_event, changed = snapshot_in._Reception.on_event, []
+
+    def change(reception: snapshot_in._Reception, kind: int, payload: object) -> None:
+        if isinstance(payload, bytes) and b"value" in payload and changed in ([], [reception]):
+            changed[:], payload = [reception], payload.replace(b"value", b"wrong")
+        on_event(reception, kind, payload)
+
+    with mock.patch.object(snapshot_in._Reception, "on_event", change):
+        stage.start_again(victim)
+        await stage.until(lambda: victim.is_ready or victim.failure is not None, "it does not return")
+    assert changed
+    return victim
+
+
+async def a_snapshot_that_has_changed_is_sent_again(stage: Stage) -> None:
+    victim = await returns_by_a_changed_snapshot(stage)
+    assert await value_at(stage, victim) == b"value"
+
+
+async def a_snapshot_without_a_checksum_is_compared_at_once(stage: Stage) -> None:
+    with mock.patch.object(snapshot_out, "TAKES_CHECKSUM", "x-unknown"):  # as to Go etcd
+        victim = await returns_by_a_changed_snapshot(stage)
+    await stage.until(lambda: isinstance(victim.failure, Inconsistent), "it serves on", 5.0)
 
 
 # An empty majority
@@ -351,6 +438,12 @@ SCHEDULES = (
     Schedule(a_member_that_differs_raises_no_alarm_beside_a_peer_that_checks_nothing, settings=AS_IN_GO),
     Schedule(two_that_differ_raise_the_alarm_if_the_third_stays_away, settings=OFTEN),
     Schedule(two_that_differ_and_have_no_third_raise_the_alarm, size=2, settings=OFTEN),
+    Schedule(a_start_is_compared_although_the_latest_revision_is_compacted),
+    Schedule(a_running_member_is_compared_although_the_latest_revision_is_compacted, settings=OFTEN),
+    Schedule(a_leader_compares_although_the_latest_revision_is_compacted, settings=ASKED),
+    Schedule(a_compaction_at_revision_zero_causes_no_alarm, settings=ASKED),
+    Schedule(a_snapshot_that_has_changed_is_sent_again, settings=SHORT_LOG),
+    Schedule(a_snapshot_without_a_checksum_is_compared_at_once, settings=SHORT_LOG),
     Schedule(an_empty_pair_gives_way_to_the_last_copy),
     Schedule(an_empty_pair_gives_way_to_a_last_copy_of_go_etcd),
     Schedule(one_forced_start_gives_an_empty_pair_the_data, settings=PILOTED),

@@ -29,6 +29,7 @@ from pyetcd._native import (
 )
 from pyetcd.base.containers.fair_queue import FREE_BYTES, SMALL_BYTES
 from pyetcd.member.flow import response_budget
+from pyetcd.member.peer.wire import SNAPSHOT_PATH
 from pyetcd.server.api import server as client_port
 from tests.simulator.world.network import Connection, Network
 
@@ -421,7 +422,7 @@ class Exchange(Connection):
         if server is None or self._served not in server._calls:
             return
         if what == "part":
-            server.tell(MESSAGE, self._served, payload=data)
+            server.tell(MESSAGE, self._served, payload=self._perhaps_changed(data))
             if self.up.unsent < self._dialler.backlog_bytes:
                 self._dialler.tell(WRITABLE, self.call)
         elif what == "end":
@@ -429,6 +430,16 @@ class Exchange(Connection):
         elif what == "gone":
             server.over(self._served)
             server.tell(CANCEL, self._served)
+
+    def _perhaps_changed(self, data: bytes) -> bytes:
+        """Return a part of a request. On a lossy or frail link, one bit of a snapshot may change."""
+        link, chance = self.up.link, self.network.world.random
+        is_bad = link.loss or link.ends in self.network.frail
+        if not (is_bad and data and self._request.target == SNAPSHOT_PATH and chance.random() < 0.2):
+            return data
+        changed = bytearray(data)
+        changed[chance.randrange(len(data))] ^= 1 << chance.randrange(8)
+        return bytes(changed)
 
     def _accepted(self) -> None:
         request = self._request

@@ -149,6 +149,8 @@ class ReactingParts(Parts):
         self.versions.cluster_changed()
         self.inquiries.skipped()
         self.limits.measure_anew()
+        if snapshot.index <= self.peers.unchecked_index:
+            self.self_check.doubt_snapshot()
         self.consensus.resume()
 
     def _handle_effect(self, effect: Effect) -> None:

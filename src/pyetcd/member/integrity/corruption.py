@@ -94,7 +94,7 @@ class Corruption(HashPoll):
         """`current` waits until this member has applied all that the cluster had committed. `raise_alarm`
         takes a member ID, or 0 if the culprit is unknown. `timeout_seconds` applies to each request."""
         super().__init__(cluster, calls, hash_kv, revision, hashes, timeout_seconds, size_bytes)
-        self._read_barrier = current
+        self.read_barrier = current
         self._is_leader = is_leader
         self._raise_alarm = raise_alarm
         self._checked = 0  # the latest compaction that all members agree on
@@ -175,7 +175,7 @@ class Corruption(HashPoll):
         """Return the IDs of the members that look corrupt."""
         before = await self._hash_kv(0)
         pairs = await asyncio.gather(*(self._comparable(member, before) for member in self._others()))
-        await self._read_barrier()
+        await self.read_barrier()
         now = await self._hash_kv(0)
         blamed = [self._cluster.local_id] if _changed(before, now) else []
         answered = [pair for pair in pairs if pair is not None]
@@ -194,6 +194,7 @@ class Corruption(HashPoll):
         many, it stays behind for as long as nobody writes.
         """
         answer = await self._ask(member, own.revision, self._timeout_seconds, FromGo.COMPUTED)
+        answer = await self.uncached(own, answer, self._timeout_seconds, FromGo.COMPUTED)
         if isinstance(answer.error, errors.FUTURE_REVISION):
             answer = await self._ask(member, 0, self._timeout_seconds, FromGo.COMPUTED)
             if answer.hash is None or not answer.hash.hash_revision:  # etcd 3.5 does not name it

@@ -3,6 +3,9 @@
 Hashes are comparable only at one revision and one compact revision. So a result leaves out the members that
 are elsewhere, or do not answer. Collecting may raise EtcdError, or one of `corruption.UNREADABLE`.
 
+Asked for the revision of a compaction, a member answers with the hash that it has cached, which says nothing
+about its present data. So if that revision is the latest, it is asked for revision 0, which it always hashes.
+
 A Go member answers nothing while it computes a hash, so it is spared:
 
 * Each request first goes to a path that only pyetcd serves. So it does no harm if the peer has been rolled
@@ -141,7 +144,7 @@ class HashPoll:
         try:
             await asyncio.wait([asking], timeout=None if self.is_late else REFUSAL_SECONDS)
             if not asking.done() or any(answer.hash is not None for answer in asking.result()):
-                hashing = asyncio.ensure_future(self._hash_kv(revision))
+                hashing = asyncio.ensure_future(self._own_hash(revision))
             answers = await asking
             # If no peer has answered in time, the rest of a large database would be read in vain.
             if hashing is not None and (hashing.done() or any(answer.hash for answer in answers)):
@@ -152,6 +155,10 @@ class HashPoll:
             if hashing is not None:
                 hashing.cancel()
             del hashing  # it may hold an error, whose traceback holds this frame
+        if own is not None:
+            answers = await asyncio.gather(
+                *(self.uncached(own, each, timeout_seconds, from_go) for each in answers)
+            )
         comparable = [answer for answer in answers if self._is_comparable(own, answer)]
         hashes = {answer.member.id: answer.hash.hash for answer in comparable if answer.hash}
         if own is None or not hashes:
@@ -162,6 +169,25 @@ class HashPoll:
             if kept and kept.compact_revision < own.compact_revision and kept.hash in hashes.values():
                 hashes[answer.member.id] = kept.hash
         return {self._cluster.local_id: own.hash, **hashes}, answers
+
+    async def _own_hash(self, revision: int) -> KeyValueHash:
+        """Hash this member's data. The latest revision is hashed anew even if a compaction has cached it."""
+        is_cached = any(kept.revision == revision for kept in self._hashes())
+        return await self._hash_kv(0 if is_cached and revision == self._revision() else revision)
+
+    async def uncached(
+        self, own: KeyValueHash, answer: PeerAnswer, timeout_seconds: float, from_go: FromGo
+    ) -> PeerAnswer:
+        """Return a peer's answer, or a fresh one if it has given the cached hash of its latest revision."""
+        theirs = answer.hash
+        if (
+            theirs is not None
+            and theirs.compact_revision < own.compact_revision == own.revision == theirs.revision
+        ):
+            fresh = await self._ask(answer.member, 0, timeout_seconds, from_go)
+            if fresh.hash is not None and fresh.hash.hash_revision == own.revision:
+                return fresh
+        return answer
 
     def _is_comparable(self, own: KeyValueHash | None, answer: PeerAnswer) -> bool:
         """Return whether a peer's hash proves either agreement or a difference. Log any difference."""
@@ -237,12 +263,13 @@ class HashPoll:
 
     async def _hashes_behind(self, ids: Collection[int]) -> dict[int, int]:
         """Return the hashes of voters that lack this member's revision, if half of all voters agree."""
-        latest = await self.ask_all(0, self._hashing_seconds, FromGo.NOTHING)
-        revisions = [each.hash.revision for each in latest if each.hash and each.member.id in ids]
+        answers = await self.ask_all(0, self._hashing_seconds, FromGo.NOTHING)
+        revisions = [each.hash.hash_revision for each in answers if each.hash and each.member.id in ids]
         revision = min(revisions, default=0)
         if revision <= 1:  # empty members outvote nobody
             return {}
-        answers = await self.ask_all(revision, self._hashing_seconds, FromGo.NOTHING)
+        if revision < max(revisions):
+            answers = await self.ask_all(revision, self._hashing_seconds, FromGo.NOTHING)
         hashes = {each.member.id: each.hash.hash for each in answers if each.hash and each.member.id in ids}
         return hashes if any(map(self._leave_no_quorum, Counter(hashes.values()).values())) else {}
 

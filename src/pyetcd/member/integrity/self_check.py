@@ -19,7 +19,7 @@ decide, a difference is only logged until then.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Hashable, Mapping
 from functools import partial
 
 from pyetcd.base import logs
@@ -58,6 +58,7 @@ class SelfCheck:
         self._leave = leave
         self._raise_alarm = raise_alarm
         self._is_due = asyncio.Event()
+        self._doubts_snapshot = asyncio.Event()
         self._is_outvoted = False  # a peer has said so, and no comparison has ended since
         self._is_undecided = False  # the last comparison showed a difference, and no quorum that agrees
 
@@ -81,6 +82,25 @@ class SelfCheck:
             if len(verdict.hashes) > 1:
                 self._is_due.clear()
             await asyncio.sleep(corruption.LATE_SECONDS)
+
+    def doubt_snapshot(self) -> None:
+        """Have the data compared, because it has come in a snapshot without a checksum."""
+        self._doubts_snapshot.set()
+
+    async def check_snapshots(self) -> None:
+        """Compare the data of each doubted snapshot as soon as a peer has a comparable hash."""
+        while True:
+            await self._doubts_snapshot.wait()
+            self._doubts_snapshot.clear()
+            while len((await self._check(self._hashes_once_current)).hashes) < 2:
+                await asyncio.sleep(corruption.LATE_SECONDS)
+
+    async def _hashes_once_current(self) -> Mapping[int, Hashable]:
+        """Catch up, and return the present hashes. If only Go members answer, return their cached ones."""
+        poll = self._poll
+        await poll.read_barrier()  # the peers may have compacted the snapshot's revision
+        hashes = await poll.present_hashes()
+        return await poll.previous_compaction_hashes() if not hashes and poll.go_voters else hashes
 
     async def check_for_ever(self, every_seconds: float) -> None:
         while True:

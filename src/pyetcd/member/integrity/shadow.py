@@ -22,7 +22,7 @@ from itertools import count
 from pyetcd.base import logs
 from pyetcd.member.integrity.corruption import UNREADABLE
 from pyetcd.member.integrity.key_pages import ANSWER_SECONDS, FIRST_KEY, NO_END, KeyPages, Page
-from pyetcd.member.integrity.peer_hashes import FromGo, HashPoll
+from pyetcd.member.integrity.peer_hashes import FromGo, HashPoll, PeerAnswer
 from pyetcd.member.peer.answers import CallFailed, PeerHash
 from pyetcd.member.peer.calls import Calls
 from pyetcd.net.urls import UrlError, parse_url
@@ -179,7 +179,10 @@ class Shadow:
         for url in self._calls.urls_of(voter):
             with suppress(UrlError, CallFailed, EtcdError):
                 theirs = await self._poll.fetch(voter.id, parse_url(url), own.revision, HASH_SECONDS, from_go)
-                return theirs if theirs.compact_revision == own.compact_revision else None
+                fresh = (
+                    await self._poll.uncached(own, PeerAnswer(voter, theirs), HASH_SECONDS, from_go)
+                ).hash
+                return fresh if fresh and fresh.compact_revision == own.compact_revision else None
             if voter.id in self._poll.go_ids:  # it was reached
                 break
         return None

@@ -58,6 +58,9 @@ class RaftReceiver(Protocol):
     def receive_snapshot(self, message: Message) -> SnapshotSink:
         """Return a sink for the database, or raise PeerRefusal. `message` is processed after it is stored."""
 
+    def report_unchecked(self, index: int) -> None:
+        """Report that the stored database of the snapshot at `index` has come without a checksum."""
+
     def member_removed(self) -> None:
         """Report that a peer says we have been permanently removed."""
 

@@ -22,6 +22,7 @@ from pyetcd.member.peer.message_in import MessageReceiver
 from pyetcd.member.peer.peer import described, unfit
 from pyetcd.member.peer.prober import PROBING_PATH, probing_answer
 from pyetcd.member.peer.seams import PeerRefusal, RaftReceiver
+from pyetcd.member.peer.snapshot_checksum import TAKES_CHECKSUM, checked_body
 from pyetcd.member.peer.snapshot_in import SnapshotReceiver
 from pyetcd.member.peer.wire import BOUND_PATH, RAFT_PATH, SNAPSHOT_PATH, PeerWire
 from pyetcd.raft import InvalidMessage, ProposalDropped
@@ -81,7 +82,7 @@ class Served:
         elif path == SNAPSHOT_PATH:
             self._snapshot(call, request)
         elif path == PROBING_PATH:
-            headers = (("Content-Type", "text/plain; charset=utf-8"),)
+            headers = (("Content-Type", "text/plain; charset=utf-8"), (TAKES_CHECKSUM, "1"))
             self._server.http_reply(call, 200, headers, probing_answer())
         elif path.startswith(RAFT_PATH + "/"):
             replies.not_found(self._server, call)
@@ -167,7 +168,8 @@ class Served:
             unknown.snapshot_receive_failures += 1
             self._refuse_unknown(call, sender)
             return
-        self._snapshots.accept(call, sender, self._members.counters_of(sender), self._cluster)
+        checked = checked_body(request.headers)
+        self._snapshots.accept(call, sender, self._members.counters_of(sender), self._cluster, checked)
 
     def _stream_request(self, call: int, request: HttpRequest, path: str) -> None:
         """`GET /raft/stream/<kind>/<requester's ID>`."""

@@ -8,6 +8,7 @@ The streamed body holds a framed MsgSnap followed by the database. Rules that ho
 * Memory holds only the message (up to `MESSAGE_BYTES_MAX`) and the wire's read-ahead, because bytes are
   acknowledged after the sink has taken them. The sink limits the database's size.
 * A transfer is dropped after `SILENCE_SECONDS` without data. Any early end aborts the sink.
+* A body that fails its checksum is refused (`snapshot_checksum`). The member is told of one that has none.
 * Raft gets the message once the database is durable. Only then is the response, 204, sent.
 """
 
@@ -25,6 +26,7 @@ from pyetcd.member.peer.counters import Counters, observe
 from pyetcd.member.peer.frames import LENGTH_BYTES, LIMIT_EXCEEDED, BadStream, read_message
 from pyetcd.member.peer.headers import Headers, hex_id
 from pyetcd.member.peer.seams import PeerRefusal, RaftReceiver, SnapshotSink
+from pyetcd.member.peer.snapshot_checksum import CheckedBody
 from pyetcd.member.peer.wire import PeerWire
 from pyetcd.raft import InvalidMessage, Message, MessageType
 
@@ -55,8 +57,13 @@ class SnapshotReceiver:
         self._current: _Reception | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def accept(self, call: int, sender: int, counters: Counters, headers: Headers) -> None:
-        """Start receiving from `sender`, the ID in the request's headers. `headers` go into our response."""
+    def accept(
+        self, call: int, sender: int, counters: Counters, headers: Headers, checked: CheckedBody | None
+    ) -> None:
+        """Start receiving from `sender`, the ID in the request's headers. `headers` go into our response.
+
+        `checked` verifies the body, unless that has no checksum.
+        """
         current = self._current
         if current is not None:
             if current.sender != sender and not self.raft.leads(sender):
@@ -64,7 +71,7 @@ class SnapshotReceiver:
                 counters.snapshot_receive_failures += 1
                 return
             current.task.cancel()
-        self._current = reception = _Reception(self, call, sender, counters, headers)
+        self._current = reception = _Reception(self, call, sender, counters, headers, checked)
         self.wire.own(call, reception)
         self._tasks.add(reception.task)
         reception.task.add_done_callback(self._tasks.discard)
@@ -85,13 +92,20 @@ class _Reception:
     """Handles one incoming snapshot request."""
 
     def __init__(
-        self, receiver: SnapshotReceiver, call: int, sender: int, counters: Counters, headers: Headers
+        self,
+        receiver: SnapshotReceiver,
+        call: int,
+        sender: int,
+        counters: Counters,
+        headers: Headers,
+        checked: CheckedBody | None,
     ) -> None:
         self._receiver = receiver
         self._call = call
         self.sender = sender
         self._counters = counters
         self._headers = headers
+        self._checked = checked
         self._started = receiver.loop.time()
         self._chunks: list[bytes] = []
         self._ended = False
@@ -159,6 +173,8 @@ class _Reception:
         self._counters.snapshot_receive_inflights += 1
         try:
             if await self._save(message, rest):
+                if self._checked is None:
+                    self._receiver.raft.report_unchecked(message.snapshot.index)
                 self._process(message)
         finally:
             self._counters.snapshot_receive_inflights -= 1
@@ -197,7 +213,7 @@ class _Reception:
             self._refuse(error)
             return False
         except FAILURES as error:
-            foreseen = isinstance(error, _Torn | OSError)
+            foreseen = isinstance(error, _Torn | BadStream | OSError)
             self._receiver.wire.internal_errors += not foreseen
             _log.warn(
                 "failed to save incoming database snapshot",
@@ -235,6 +251,8 @@ class _Reception:
             self._credit(chunk)
         if self._torn:
             raise _Torn("unexpected EOF")
+        if self._checked is not None:
+            self._checked.verify()
         return total
 
     async def _write(self, sink: SnapshotSink, chunk: bytes) -> None:
@@ -251,7 +269,10 @@ class _Reception:
             self._writing = False
 
     async def _chunk(self) -> bytes | None:
-        """All that has arrived of the body since the last call; None when there is no more. Raises _Torn."""
+        """Return what has arrived since the last call, without the checksum, or None at the body's end.
+
+        Raises _Torn or BadStream.
+        """
         while not self._chunks:
             if self._ended or self._torn:
                 return None
@@ -263,8 +284,8 @@ class _Reception:
                 raise _Torn("i/o timeout") from None
             finally:
                 self._news = None
-        chunks, self._chunks = self._chunks, []
-        return b"".join(chunks)
+        chunk, self._chunks = b"".join(self._chunks), []
+        return chunk if self._checked is None else self._checked.take(chunk)
 
     def _credit(self, chunk: bytes) -> None:
         if not self._torn and chunk:

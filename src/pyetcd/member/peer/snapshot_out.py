@@ -6,6 +6,7 @@ Rules that hold here:
 * The rate is capped at `BYTES_PER_SECOND_MAX`, which leaves bandwidth for other traffic.
 * A transfer fails if the receiver reads nothing for `STALL_SECONDS`. The timeout for its response grows with
   the size, because it must first make the data durable.
+* A checksum follows the database if the receiver takes one (`snapshot_checksum`).
 * Success and failure are reported to raft, and the database is always closed.
 * A new transfer replaces a running one, which reports nothing. The receiver would end that one anyway. Raft
   would take its failure for the new one's and send a third, and no transfer would ever be completed.
@@ -16,16 +17,18 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from pyetcd._native import CANCEL, FAILED, FAILURES, RESPONSE, WRITABLE
+from pyetcd._native import CANCEL, FAILED, FAILURES, RESPONSE, WRITABLE, crc32c
 from pyetcd.base import logs
 from pyetcd.base.gotext import decimal_size
 from pyetcd.member.peer.context import Link
 from pyetcd.member.peer.counters import observe
 from pyetcd.member.peer.frames import LENGTH_BYTES, encode_framed
-from pyetcd.member.peer.headers import hex_id
+from pyetcd.member.peer.headers import header, hex_id
 from pyetcd.member.peer.posting import PostFailed, check_post_response
+from pyetcd.member.peer.prober import PROBING_PATH
 from pyetcd.member.peer.seams import SnapshotSource
-from pyetcd.member.peer.wire import SNAPSHOT_PATH, STREAM_BACKLOG_BYTES, reason_of
+from pyetcd.member.peer.snapshot_checksum import CHECKED_BYTES, TAKES_CHECKSUM, encode_checksum
+from pyetcd.member.peer.wire import SNAPSHOT_PATH, STREAM_BACKLOG_BYTES, Unreachable, reason_of
 from pyetcd.net.urls import Url
 from pyetcd.raft import Message
 
@@ -84,11 +87,12 @@ class SnapshotSender:
         counters.snapshot_sends_begun += 1
         counters.snapshot_send_inflights += 1
         url = link.picker.pick()
-        upload = _Upload(link, url)
+        upload = _Upload(link)
         try:
+            await upload.begin(url, size + database.size)
             await upload.write(parts)
             await self._send_database(upload, database, fields)
-            upload.end()
+            await upload.end()
             response = await upload.response(ANSWER_SECONDS + total / ANSWER_BYTES_PER_SECOND)
             check_post_response(response, url.text + SNAPSHOT_PATH, link.id, link.identity.cluster_id)
         except asyncio.CancelledError:
@@ -147,15 +151,29 @@ class SnapshotSender:
 class _Upload:
     """One request with a streamed body. Its methods raise PostFailed."""
 
-    def __init__(self, link: Link, url: Url) -> None:
+    def __init__(self, link: Link) -> None:
+        self._identity = link.identity
         self._wire = link.wire
         self._loop = link.loop
         self._answer: HttpResponse | None = None
         self._failure: str | None = None
         self._full = False
         self._waiting: asyncio.Future[None] | None = None
-        headers = link.identity.post_headers("application/octet-stream")
-        self._call = link.wire.dial(url, "POST", SNAPSHOT_PATH, headers, self, upload=True)
+        self._call = -1
+        self._crc = 0
+        self._is_checked = False
+
+    async def begin(self, url: Url, size_bytes: int) -> None:
+        """Ask the receiver whether it takes a checksum, and begin a request with a body of this size."""
+        try:
+            probe = await self._wire.request(url, "GET", PROBING_PATH, timeout_seconds=STALL_SECONDS)
+        except Unreachable as error:
+            raise PostFailed(str(error)) from None
+        self._is_checked = header(probe.headers, TAKES_CHECKSUM) == "1"
+        headers = self._identity.post_headers("application/octet-stream")
+        if self._is_checked:
+            headers = (*headers, (CHECKED_BYTES, str(size_bytes)))
+        self._call = self._wire.dial(url, "POST", SNAPSHOT_PATH, headers, self, upload=True)
 
     @property
     def answered(self) -> bool:
@@ -167,6 +185,8 @@ class _Upload:
         self._check()
         if self._answer is not None:
             return
+        for part in parts:
+            self._crc = crc32c(part, self._crc)
         unsent = 0
         if self._call >= 0:
             [unsent] = self._wire.server.send_many([(self._call, parts)])
@@ -174,7 +194,9 @@ class _Upload:
         while self._full and self._answer is None:
             await self._event(STALL_SECONDS, "i/o timeout")
 
-    def end(self) -> None:
+    async def end(self) -> None:
+        if self._is_checked:
+            await self.write([encode_checksum(self._crc)])
         if self._answer is None:
             self._wire.server.finish_many([(self._call, 0, "")])
 

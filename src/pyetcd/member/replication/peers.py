@@ -106,6 +106,7 @@ class Peers:
         ask_seconds: float,
         token: str,
     ) -> None:
+        self.unchecked_index = 0  # of the latest snapshot that has come without a checksum
         self._admits = listener.admits
         self._admits_pre_vote = listener.admits_pre_vote
         self._token = token
@@ -297,6 +298,9 @@ class Peers:
         if self._amnesia.is_in_doubt:
             raise PeerRefusal(NOT_YET, "cannot take a snapshot yet")
         return self._incoming.receive(message)
+
+    def report_unchecked(self, index: int) -> None:
+        self.unchecked_index = max(self.unchecked_index, index)
 
     def member_removed(self) -> None:
         self._on_removed()

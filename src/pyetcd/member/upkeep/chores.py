@@ -32,6 +32,7 @@ def hash_checks(
     gates = config.feature("InitialCorruptCheck"), config.feature("CompactHashCheck")
     if any(gates) or config.corrupt_check_time_seconds > 0:
         yield unasked.check_late()
+        yield unasked.check_snapshots()
     if config.corrupt_check_time_seconds > 0:
         checker = asked if config.asks_for_periodic_check else unasked
         yield checker.check_for_ever(config.corrupt_check_time_seconds)

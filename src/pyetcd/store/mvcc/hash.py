@@ -142,7 +142,9 @@ class Hashes:
         self._kept: list[KeyValueHash] = []
 
     def keep(self, result: KeyValueHash) -> None:
-        self._kept = sorted([*self._kept, result], key=lambda kept: kept.revision)[-HASHES_KEPT:]
+        """Keep a hash, but not that of `compaction 0`: a request for revision 0 means the latest one."""
+        if result.revision:
+            self._kept = sorted([*self._kept, result], key=lambda kept: kept.revision)[-HASHES_KEPT:]
 
     def of(self, revision: int) -> KeyValueHash | None:
         return next((kept for kept in self._kept if kept.revision == revision), None)
