@@ -56,7 +56,7 @@ def run_launch() -> NoReturn:
     os.environ.clear()
     os.environ.update(launch.environment)
     time.tzset()
-    sys.argv = list(launch.argv)
+    sys.argv = sys.orig_argv = list(launch.argv)
     sys.exit(pkgutil.resolve_name(launch.function)(*launch.values))
 
 
