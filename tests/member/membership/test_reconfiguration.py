@@ -175,6 +175,19 @@ def test_without_strict_checks_anybody_may_be_removed() -> None:
     assert remove(world, 1) == ""
 
 
+def test_a_member_that_lags_judges_by_the_current_list() -> None:
+    for change in (add, lambda world: remove(world, 1)):
+        world = World(member(1), member(2))
+        world.unapplied, world.lost = [member(3, started=False)], {3}
+        assert (change(world), world.proposed) == (NOT_STARTED, [])
+
+
+def test_a_learner_that_has_been_promoted_meanwhile_is_judged_as_a_voter() -> None:
+    world = World(member(1), member(2), LEARNER)
+    world.unapplied, world.lost = [LEARNER._replace(is_learner=False)], {2}
+    assert remove(world, LEARNER.id) == UNHEALTHY
+
+
 # Updates
 
 

@@ -124,7 +124,23 @@ async def rollback_to_entries_that_were_overwritten(stage: Stage) -> None:
     assert "log ends with term" in Path(deposed.data_dir, "member/forgotten").read_text()
 
 
+async def removal_through_a_member_that_lags(stage: Stage) -> None:
+    """It has not applied the addition of a third voter, without whose start the removal ends the quorum."""
+    leader = await stage.leader()
+    [follower] = stage.others(leader)
+    await asyncio.sleep(6.0)
+    follower.stall_applying()
+    await stage.put(leader, b"key")
+    await added(stage, leader, stage.cluster.pool[2], is_learner=False)
+    asyncio.get_running_loop().call_later(0.5, follower.apply_again)
+    request = MemberRemoveRequest(ID=follower.member.id)
+    refusal = await failure_of(stage.ask(follower, MEMBERS + "Remove", request, MemberRemoveResponse))
+    assert "not enough started members" in refusal
+    await stage.put(leader, b"key")
+
+
 SCHEDULES = (
+    Schedule(removal_through_a_member_that_lags, size=2),
     Schedule(
         snapshot_over_waiting_changes,
         settings={**UNCHECKED, "snapshot_count": 10, "snapshot_catchup_entries": 5},

@@ -33,6 +33,7 @@ class World:
         self.dropping = False
         self.refusal: EtcdError | None = None
         self.behind: Exception | None = None
+        self.unapplied: list[Member] = []  # what the cluster lists, and this member not yet
         self._ids = 100
         config = replace(ServerConfig(), strict_reconfig_check=strict)
         self.timeout_seconds = config.request_timeout_seconds
@@ -47,6 +48,7 @@ class World:
             self._when_applied,
             lambda since: errors.TIMEOUT_LEADER_FAIL(),
             self._hung_voters,
+            self._read_barrier,
         )
 
     def active_since(self, id: int) -> float | None:
@@ -68,6 +70,9 @@ class World:
 
     async def _hung_voters(self) -> set[int]:
         return set()
+
+    async def _read_barrier(self) -> None:
+        self.cluster.members.update({each.id: each for each in self.unapplied})
 
     async def _when_applied(self) -> None:
         if self.behind is not None:

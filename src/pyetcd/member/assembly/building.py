@@ -496,6 +496,7 @@ class Parts:
             when_applied=self._until_applied,
             timed_out=self.writes.timed_out,
             hung_voters=self._peer_disks.hung_voters,
+            read_barrier=self.read_barrier,
         )
         self.versions = VersionKeeper(
             cluster=self.cluster,

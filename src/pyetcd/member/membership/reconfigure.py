@@ -6,6 +6,10 @@ identically on every member (`store.cluster.changes.validate`). `--strict-reconf
 health checks. A member stays connected while its disk hangs, so a removal also asks the voters about their
 disks.
 
+The member list here may lag behind the cluster's. So an addition or removal that has passed waits for a
+linearizable read, and is checked again if the list has changed by then. A refusal needs no read, so that a
+cluster without a quorum gives etcd's errors at once.
+
 Only the leader knows a learner's progress, so other members forward promotions to it.
 
 Texts and rules follow etcd's server/etcdserver/server.go.
@@ -15,6 +19,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
+from contextlib import suppress
+from functools import partial
 
 from pyetcd.base import logs
 from pyetcd.base.quorum import quorum_of
@@ -44,6 +50,9 @@ _OWN_WORDS = {
 Asker = Callable[[], Caller]
 """Returns who asks for a change, or raises EtcdError if that client no longer has the right."""
 
+Check = Callable[[], Awaitable[None]]
+"""Raises EtcdError if a change would endanger the quorum of the members that are listed here."""
+
 _log = logs.get("member")
 
 
@@ -67,6 +76,7 @@ class Reconfiguration:
         when_applied: Callable[[], Awaitable[None]],
         timed_out: Callable[[float], Exception],
         hung_voters: Callable[[], Awaitable[Set[int]]],
+        read_barrier: Callable[[], Awaitable[None]],
     ) -> None:
         """`propose` may raise ProposalDropped. `timed_out(since)` returns the error for a proposal that was
         not applied in time. `hung_voters` finds the voters whose disks hang."""
@@ -80,6 +90,7 @@ class Reconfiguration:
         self._when_applied = when_applied
         self._timed_out = timed_out
         self._hung_voters = hung_voters
+        self._read_barrier = read_barrier
         self._waiting: dict[int, asyncio.Future[Sequence[Member]]] = {}
         self.promotions = 0
         self.failed_promotions: dict[str, int] = {}  # by reason
@@ -100,12 +111,11 @@ class Reconfiguration:
         return member, await self.add_member(member, asker)
 
     async def add_member(self, member: Member, asker: Asker = _this_member) -> Sequence[Member]:
-        self._check_add(member)
-        return await self._change(changes.add(self._next_id(), member, self._config.max_learners), asker)
+        data = changes.add(self._next_id(), member, self._config.max_learners)
+        return await self._change(data, asker, partial(self._check_add, member))
 
     async def remove(self, id: int, asker: Asker = _this_member) -> Sequence[Member]:
-        await self._check_remove(id)
-        return await self._change(changes.remove(self._next_id(), id), asker)
+        return await self._change(changes.remove(self._next_id(), id), asker, partial(self._check_remove, id))
 
     async def update(
         self, id: int, peer_urls: Sequence[str], asker: Asker = _this_member
@@ -167,7 +177,7 @@ class Reconfiguration:
             if not waiter.done():
                 waiter.set_exception(errors.STOPPED())
 
-    async def _change(self, data: bytes, asker: Asker) -> Sequence[Member]:
+    async def _change(self, data: bytes, asker: Asker, check: Check | None = None) -> Sequence[Member]:
         change = conf_change_of(Entry(0, 0, EntryType.EntryConfChange, data))
         assert isinstance(change, ConfChange), "that is what was encoded"
         waiter: asyncio.Future[Sequence[Member]] = asyncio.get_running_loop().create_future()
@@ -176,7 +186,12 @@ class Reconfiguration:
         is_proposed = False
         try:
             async with asyncio.timeout(self._config.request_timeout_seconds):
-                while not (waiter.done() or self._proposed(change, asker())):
+                checked: Sequence[Member] | None = None
+                while not waiter.done():
+                    if check is not None and self._config.strict_reconfig_check:
+                        checked = await self._check_current_list(check, checked)
+                    if self._proposed(change, asker()):
+                        break
                     await asyncio.sleep(RETRY_SECONDS)
                 is_proposed = True
                 members = await waiter
@@ -211,9 +226,18 @@ class Reconfiguration:
 
     # Checks
 
-    def _check_add(self, member: Member) -> None:
-        if not self._config.strict_reconfig_check:
-            return
+    async def _check_current_list(self, check: Check, checked: Sequence[Member] | None) -> Sequence[Member]:
+        """Return the cluster's current member list once it has passed `check`, as `checked` already has."""
+        while True:
+            if checked != self._cluster.list():
+                checked = self._cluster.list()
+                await check()
+            with suppress(errors.LEADER_CHANGED):
+                await self._read_barrier()
+                if checked == self._cluster.list():
+                    return self._cluster.list()
+
+    async def _check_add(self, member: Member) -> None:
         voters = self._cluster.voters()
         fields = {"local-member-id": f"{self._cluster.local_id:x}", "requested-member-add": member.hex_id}
         if not member.is_learner and not self._cluster.can_add_voter():
@@ -229,7 +253,7 @@ class Reconfiguration:
     async def _check_remove(self, id: int) -> None:
         cluster = self._cluster
         found = cluster.members.get(id)
-        if not self._config.strict_reconfig_check or (found is not None and found.is_learner):
+        if found is not None and found.is_learner:
             return
         local = f"{cluster.local_id:x}"
         if not cluster.can_remove_voter(id):
