@@ -80,6 +80,13 @@ def test_a_member_with_data_may_rejoin_only_if_the_autopilot_has_removed_it() ->
     assert "removed" in unwanted(applicant.giving_up(THREE[2]), others, {3, replacement_id(3, True)})
 
 
+def test_the_removal_of_the_latest_successor_stands_unless_the_autopilot_has_made_it() -> None:
+    applicant, first = THIRD.giving_up(THREE[2]), replacement_id(3, True)
+    removed = {3, first, replacement_id(first, True)}
+    assert "seen-cluster" in unwanted(applicant, THREE[:2], removed, taken_back={first})
+    assert unwanted(applicant, THREE[:2], removed, taken_back=removed - {3, first}) == ""
+
+
 def test_a_member_without_data_does_not_replace_one_with_another_name() -> None:
     serving = [member._replace(client_urls=("http://m:2",)) for member in THREE]
     assert unwanted(THIRD, serving) == ""

@@ -136,7 +136,7 @@ DEFECTS = (
     *_weakened(
         "a_successor_needs_witnesses_and_stays_removed",
         ("takes back a learner at once", " and silent_seconds >= ABANDONED_SECONDS", ""),
-        ("undoes the removal of a successor", " and not replacement_ids(applicant.given_up) & removed", ""),
+        ("undoes the removal of a successor", "removed) <= taken_back:", "removed) <= removed:"),
         ("gives up data on one voter's word", "witnesses >= _quorum(info.members)", "witnesses"),
         ("replaces a learner that has yet to join", "if old and old.is_learner and", "if False and"),
         (
@@ -144,6 +144,14 @@ DEFECTS = (
             "quorum_of(sum(not member.is_learner for member in members))",
             "(sum(not member.is_learner for member in members) + 1) // 2",
         ),
+    ),
+    *_weakened(
+        "the_successor_of_a_lost_disk_stays_removed",
+        ("undoes the removal of an empty member's successor", "if not applicant.has_data:", "if False:"),
+    ),
+    *_weakened(
+        "a_member_whose_successor_was_taken_back_is_healed",
+        ("takes its own removal for an operator's", "removed) <= taken_back:", "removed) <= set():"),
     ),
     *_weakened(
         "a_learner_never_returns_to_an_id_that_it_has_given_up",

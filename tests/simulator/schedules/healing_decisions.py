@@ -9,6 +9,8 @@ import asyncio
 import os
 from collections.abc import Sequence
 
+from pyetcd.net.urls import parse_url
+from pyetcd.proto.errors import AWAITS_HEALING
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
     MemberAddResponse,
@@ -259,6 +261,40 @@ async def a_successor_needs_witnesses_and_stays_removed(stage: Stage) -> None:
     assert len(listed(leader)) == 2
 
 
+async def dies_before_its_successor_is_added(stage: Stage, /) -> tuple[Machine, Machine, int]:
+    """Wipe a follower, and kill it amid its healing. Return it, the leader and the successor's ID."""
+    leader = await settled(stage)
+    victim, _ = stage.others(leader)
+    before = listed(leader)
+    wipe(victim)
+    stage.start_again(victim)
+    await stage.until(lambda: bool(before - listed(leader)), "it is not removed", step=0.0005)
+    victim.kill()
+    await stage.until(lambda: bool(listed(leader) - before), "nobody is added")
+    [new_id] = listed(leader) - before
+    return victim, leader, new_id
+
+
+async def the_successor_of_a_lost_disk_stays_removed(stage: Stage) -> None:
+    victim, leader, new_id = await dies_before_its_successor_is_added(stage)
+    await remove(stage, leader, new_id)
+    stage.start_again(victim)
+    await says(stage, victim, "move the file seen-cluster aside")
+    assert len(listed(leader)) == 2
+    asking = leader.around.loop.create_task(leader.member.calls.version(parse_url(victim.peer_url), 1.0))
+    await stage.until(asking.done, "the request gets no answer")
+    assert str(asking.exception()) == AWAITS_HEALING, "a peer must be able to parse the refusal"
+    os.unlink(DataDir(victim.data_dir).seen_cluster)
+    await stage.until(lambda: votes_anew(stage, victim, new_id), "it does not join", 30.0, 0.1)
+
+
+async def a_member_whose_successor_was_taken_back_is_healed(stage: Stage) -> None:
+    victim, leader, new_id = await dies_before_its_successor_is_added(stage)
+    await stage.until(lambda: new_id not in listed(leader), "it is not taken back", 40.0, 0.5)
+    stage.start_again(victim)
+    await stage.until(lambda: votes_anew(stage, victim, new_id), "it is not healed", 30.0, 0.1)
+
+
 async def a_learner_never_returns_to_an_id_that_it_has_given_up(stage: Stage) -> None:
     """It has lost its data before it published itself, so that ID looks unused."""
     leader, learner = await settled(stage), stage.cluster.pool[3]
@@ -342,6 +378,8 @@ SCHEDULES = (
     Schedule(a_member_that_an_operator_has_added_joins_unless_it_is_in_doubt, settings=PILOTED),
     Schedule(only_the_autopilots_unstarted_learners_are_taken_back, settings=TWO_LEARNERS),
     Schedule(a_successor_needs_witnesses_and_stays_removed, settings=PILOTED),
+    Schedule(the_successor_of_a_lost_disk_stays_removed, settings=PILOTED),
+    Schedule(a_member_whose_successor_was_taken_back_is_healed, settings=PILOTED),
     Schedule(a_learner_never_returns_to_an_id_that_it_has_given_up, settings=PILOTED),
     Schedule(half_of_the_voters_heal_nobody, 4, PILOTED),
     Schedule(a_learner_holds_up_healing_and_makes_no_quorum, settings=TWO_LEARNERS),

@@ -166,6 +166,8 @@ class EtcdCalls:
         """Fetch a member's versions. Raises CallFailed."""
         response = await self._ask(url, "GET", VERSION, timeout_seconds=timeout_seconds)
         found = fields_of(parse_json(response.body, SHORT_ANSWER_BYTES_MAX))
+        if refusal := text_field(found, "message"):  # of a process that does not run the member
+            raise BadAnswer(refusal)
         return Versions(
             text_field(found, "etcdserver"), text_field(found, "etcdcluster"), text_field(found, "storage")
         )

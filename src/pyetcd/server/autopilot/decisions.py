@@ -5,8 +5,9 @@ A cluster is never worse off with the autopilot. In doubt it does what etcd does
 1. A member with data, even damaged, rejoins only the cluster whose ID is in that data. One without data needs
    peers that name one cluster, and the leader's token (`own_lists`, `stranger`). With another token and the
    state `new`, it founds a cluster as etcd does.
-2. A member that an operator has removed stays out while it has its old directory (`unwanted`). A restored or
-   forced directory is never given up for the cluster that it left (`conflict`).
+2. A member that an operator has removed stays out while it has its old directory, or the claim of a
+   healing whose successor was removed (`unwanted`). A restored or forced directory is never given up for the
+   cluster that it left (`conflict`).
 3. Nobody founds beside a cluster that serves (`empty_start`, and `joining` without the flag). Members that
    began empty never displace a sound copy with history that they lack (`conflict`,
    `store.cluster.incarnation`).
@@ -39,7 +40,7 @@ from pyetcd.proto.replicas import unmarked
 from pyetcd.store.cluster.claim import Applicant
 from pyetcd.store.cluster.identity import DataOwner
 from pyetcd.store.cluster.members import Member
-from pyetcd.store.cluster.replacement_ids import descends, is_replacement, replacement_ids
+from pyetcd.store.cluster.replacement_ids import descends, is_replacement, latest_replacements
 
 # Space. A level is a share of the quota.
 
@@ -190,15 +191,26 @@ def kin(told: Mapping[str, ClusterInfo], cluster_id: int, data: DataOwner | None
     return compatible or same
 
 
-def unwanted(applicant: Applicant, members: Sequence[Member], removed: Set[int] = frozenset()) -> str:
-    """Return why healing the applicant would undo what a person has done, or an empty string."""
+def unwanted(
+    applicant: Applicant,
+    members: Sequence[Member],
+    removed: Set[int] = frozenset(),
+    taken_back: Set[int] = frozenset(),
+) -> str:
+    """Return why healing the applicant would undo what a person has done, or an empty string.
+
+    Of the `removed` IDs, only those that are `taken_back` are known not to be a person's decision.
+    """
     old, name = applicant.among(members), unmarked(applicant.name)
     if old is None and any(unmarked(each.name) == name or each.id == applicant.lost_id for each in members):
         return f"a member named {applicant.name} has other peer URLs; correct them with etcdctl member update"
     if old is not None and applicant.lost_id and descends(old.id, applicant.lost_id):
         return ""
-    if old is None and applicant.given_up and not replacement_ids(applicant.given_up) & removed:
-        return ""
+    if old is None and applicant.given_up:
+        if latest_replacements(applicant.given_up, removed) <= taken_back:
+            return ""
+        if not applicant.has_data:
+            return "it has been removed from the cluster; to bring it back, move the file seen-cluster aside"
     if applicant.has_data and (old is None or applicant.lost_id):
         return "it has been removed from the cluster; to bring it back, move its data and its log aside"
     if old is not None and old.has_served and unmarked(old.name) != name:

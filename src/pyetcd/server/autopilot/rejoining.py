@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import hmac
+import json
 import random
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
@@ -26,6 +27,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from pyetcd.base.runtime.version import SERVER_VERSION
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.discovery import OpenRegistry
 from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
@@ -34,7 +36,8 @@ from pyetcd.member.member import Member
 from pyetcd.member.peer.answers import ClusterInfo
 from pyetcd.member.peer.calls import Calls
 from pyetcd.member.peer.port import PeerPort, Response
-from pyetcd.member.peer.protocol import AUTOPILOT
+from pyetcd.member.peer.protocol import AUTOPILOT, VERSION
+from pyetcd.member.peer.replies import JSON
 from pyetcd.member.peer.wire import PeerWire
 from pyetcd.net.listen import Listener
 from pyetcd.proto.errors import AWAITS_HEALING
@@ -424,7 +427,13 @@ class Rejoining:
         return free_space.missing_for_healing(database_bytes)
 
     async def _answer_while_waiting(self, request: HttpRequest, meta: Meta) -> Response:
-        """Refuse a peer's request. Another autopilot learns from the status that this member is empty."""
+        """Refuse a peer's request. Another autopilot learns from the status that this member is empty.
+
+        Go members parse the answer for `VERSION` whatever its status.
+        """
+        if request.target == VERSION:
+            fields = {"etcdserver": SERVER_VERSION, "etcdcluster": "not_decided", "message": AWAITS_HEALING}
+            return 503, JSON, json.dumps(fields).encode()
         if request.target == AUTOPILOT and self._data_error is None:
             status = id_requests.EMPTY
         else:

@@ -75,6 +75,7 @@ class Replacing:
         self._may_lead_at = self._next_attempt_at
         self._last_outcome = WORKING
         self._additions: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=100)  # time and peer URLs
+        self._taken_back: set[int] = set()  # the learners that this member has removed as abandoned
         self._committed = 0  # the commit index at the last check for learners
         self._promotes_all = member.config.autopilot_may("auto-promote-learners")
         is_secure = all(url.is_secure for url in member.config.listen_peer_urls)
@@ -184,7 +185,7 @@ class Replacing:
         config = self._member.config
         return (
             decisions.stranger(applicant, cluster.cluster_id, config.initial_cluster_token)
-            or decisions.unwanted(applicant, cluster.list(), cluster.removed)
+            or decisions.unwanted(applicant, cluster.list(), cluster.removed, self._taken_back)
             or (decisions.unvouched(applicant, self._vouched_for()) if self._needs_root() else "")
             or decisions.objection(applicant, cluster.list(), healthy, config.max_learners)
         )
@@ -275,6 +276,7 @@ class Replacing:
                 with suppress(EtcdError):  # tried again
                     if not await self._lead_if_needed() and self._node.is_leader:
                         await self._member.reconfiguration.remove(each.id)
+                        self._taken_back.add(each.id)
                         sentence = f"removed the learner {each.hex_id}, because it has never started"
                         self._logbook.note(Action.REMOVE, sentence)
 

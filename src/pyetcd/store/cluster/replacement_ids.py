@@ -8,6 +8,7 @@ differs for a learner that is meant to become a voter.
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Set
 from typing import Final
 
 GENERATIONS_MAX: Final = 100  # an older ancestor is not recognized
@@ -20,6 +21,17 @@ def replacement_id(id: int, is_voter: bool) -> int:
 
 def replacement_ids(id: int) -> set[int]:
     return {replacement_id(id, False), replacement_id(id, True)}
+
+
+def latest_replacements(id: int, among: Set[int]) -> set[int]:
+    """Return those of `among` that have taken the place of the member `id` last, or none."""
+    latest: set[int] = set()
+    for _ in range(GENERATIONS_MAX):
+        found = replacement_ids(id).intersection(among)
+        if not found:
+            break
+        latest, id = found, replacement_id(id, False)
+    return latest
 
 
 def is_replacement(id: int) -> bool:
