@@ -4,6 +4,16 @@ from tests.simulator.defects.defect import defect
 
 ONCE_THERE = (
     defect(
+        "stalls: a new leader counts the time in which nobody has led",
+        ("member/assembly/reacting.py", "self.stalls.commits.begin_anew()", "pass"),
+        schedule="a_leader_that_is_elected_again_blames_no_disk",
+    ),
+    defect(
+        "stalls: a new leader gives way to a voter that has only earlier entries",
+        ("member/health/peer_disks.py", " if each.term == node.term)", ")"),
+        schedule="a_leader_that_is_elected_again_blames_no_disk",
+    ),
+    defect(
         "stalls: health checks ignore the member's disks",
         ("member/health/stalls.py", "self.log.is_unhealthy or self.database.is_unhealthy or ", ""),
         schedule="a_stall_fails_the_health_checks_and_then_the_reads",

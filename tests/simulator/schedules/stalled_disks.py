@@ -279,6 +279,28 @@ async def a_leader_that_reaches_too_few_disks_gives_way(stage: Stage) -> None:
     await stage.put(sound, KEY, seconds=3.0)
 
 
+async def a_leader_that_is_elected_again_blames_no_disk(stage: Stage) -> None:
+    """It has uncommitted entries from before. A slow link brings them to a follower, and the rest later."""
+    leader, *followers = await _settled(stage)
+    node, old_term = leader.member.consensus.node, leader.member.term
+    for machine in followers:
+        machine.kill()
+    await failure_of(stage.put(leader, KEY, seconds=3.0))
+
+    def send_only_old_entries(message: Message, send: Callable[[], None]) -> None:
+        message.entries = [entry for entry in message.entries if entry.term == old_term]
+        send()
+
+    leader.intercept(send_only_old_entries)
+    stage.start_again(followers[0])
+    await stage.until(lambda: node.is_leader, "it is not elected")
+    assert not leader.member.stalls.commits.hangs
+    await asyncio.sleep(3.0)
+    assert not any(b"too few working disks" in line for *_, line in stage.cluster.journal.lines)
+    leader.intercept(None)
+    await stage.put(leader, KEY)
+
+
 async def slow_disks_cause_no_election(stage: Stage) -> None:
     """One follower is quick, but it would wait for the same disks as the leader."""
     leader, _, slow = await _settled(stage)
@@ -482,6 +504,7 @@ SCHEDULES = (
     Schedule(a_received_snapshot_that_cannot_be_synced_is_a_stall, settings=SHORT_LOG),
     Schedule(the_status_of_a_stalled_log_shows_what_it_has_synced),
     Schedule(a_leader_that_reaches_too_few_disks_gives_way, size=5),
+    Schedule(a_leader_that_is_elected_again_blames_no_disk),
     Schedule(slow_disks_cause_no_election),
     Schedule(disks_that_overtake_each_other_cause_no_election),
     Schedule(a_leader_with_a_dead_disk_gives_way_to_slow_ones),

@@ -188,6 +188,7 @@ class ReactingParts(Parts):
             if leader == self.id:
                 self.writes.leads_since = self._loop.time()
                 self.ticker.elected()
+                self.stalls.commits.begin_anew()  # they have waited for a leader, and for no disk
             if self.config.feature("SeamlessFailover"):
                 self.reads.follow_leader()
                 self.ask_leader.follow_leader()

@@ -74,12 +74,13 @@ class PeerDisks:
         """Return whether a voter could commit what this leader cannot, through voters that only it reaches.
 
         A voter that answers this leader, but has not synced the pending entry, would delay any other leader
-        just as much. So slow disks alone cause no election.
+        just as much. So slow disks alone cause no election. The pending entry is the first of this term,
+        because those of earlier terms are committed only with it.
         """
         node = self._node
-        lagging = {
-            each for each, progress in node.progress().items() if progress.match <= node.committed_index
-        }
+        uncommitted = node.entries_after(node.committed_index)
+        pending = next((each.index for each in uncommitted if each.term == node.term), node.last_index + 1)
+        lagging = {each for each, progress in node.progress().items() if progress.match < pending}
         return id not in lagging and self._has_quorum_without(id, lagging & {node.id, *self._reports})
 
     def leave_no_quorum(self) -> bool:

@@ -72,6 +72,11 @@ class Stall:
             else:
                 _log.info(self._all_clear, fields)
 
+    def begin_anew(self) -> None:
+        """Count from now on, although the step stays. Health checks still see the time before."""
+        self._former_seconds = max(self._former_seconds, self.seconds)
+        self.ticks = 0
+
     @property
     def seconds(self) -> float:
         return self.ticks * self._tick_ms / 1000
