@@ -4,6 +4,16 @@ from tests.simulator.defects.defect import defect
 
 ONCE_THERE = (
     defect(
+        "a member that lags judges a removal by its own list",
+        ("member/membership/reconfigure.py", "await self._read_barrier()", "pass"),
+        schedule="removal_through_a_member_that_lags",
+    ),
+    defect(
+        "every grant waits behind a held revocation",
+        ("member/replication/proposals.py", " or _lease_id(data) not in self._held_leases", ""),
+        schedule="no_grant_waits_behind_a_held_revocation_of_another_id",
+    ),
+    defect(
         "a forwarded write whose answer gets lost is sent again",
         (
             "member/peer/pipeline.py",

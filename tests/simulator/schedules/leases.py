@@ -219,6 +219,17 @@ async def no_grant_overtakes_a_held_revocation_of_its_id(stage: Stage) -> None:
     assert await renewed(stage, follower, 77) == 60
 
 
+async def no_grant_waits_behind_a_held_revocation_of_another_id(stage: Stage) -> None:
+    leader = await stage.leader()
+    await asyncio.sleep(2.0)
+    successor = await _replaced_early(stage, leader)
+    revoking = asyncio.create_task(revoke(stage.around, successor, 77))
+    await asyncio.sleep(0.05)
+    await stage.ask(successor, GRANT, LeaseGrantRequest(TTL=60), LeaseGrantResponse, 0.1)
+    assert not revoking.done()
+    revoking.cancel()
+
+
 async def a_sole_voter_renews_a_lease_whose_revocation_waits_for_its_disk(stage: Stage) -> None:
     leader = await stage.leader()
     lease = await leased_key(stage, leader, 60)
@@ -626,6 +637,7 @@ SCHEDULES = (
     Schedule(a_rejected_leader_confirms_no_renewal_behind_a_revocation_in_its_log),
     Schedule(a_held_revocation_is_dropped_when_its_client_gives_up),
     Schedule(no_grant_overtakes_a_held_revocation_of_its_id),
+    Schedule(no_grant_waits_behind_a_held_revocation_of_another_id),
     Schedule(a_sole_voter_renews_a_lease_whose_revocation_waits_for_its_disk, size=1),
     Schedule(no_revocation_waits_after_a_handover),
     Schedule(only_a_revocation_makes_an_answer_wait_for_the_leaders_disk, settings={"features": OFF}),

@@ -9,8 +9,8 @@ must not overwrite. The exception is a leadership transfer, which takes only a m
 forwarded proposals, including those that arrive during its election. It never gets those that are bound to a
 term, because their follower proposes them again itself.
 
-A new leader sets the revocations of leases aside while its predecessor may still confirm their renewals. The
-grants behind them wait too, because one may reuse the ID.
+A new leader sets the revocations of leases aside while its predecessor may still confirm their renewals. A
+grant that reuses the ID of one waits behind it.
 
 The senders that take turns in `queue` are the clients' connections, the followers, and this member itself.
 """
@@ -19,6 +19,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
+
+from google.protobuf.message import DecodeError
 
 from pyetcd.member.replication.proposal_queue import ProposalQueue, Verdict
 from pyetcd.member.requests import first_tag
@@ -36,6 +38,15 @@ def follower(member_id: int) -> int:
     return -1 - member_id
 
 
+def _lease_id(data: bytes) -> int:
+    """Return the ID in the entry of a grant or a revocation, or 0 if a follower has sent a malformed one."""
+    try:
+        request = InternalRaftRequest.FromString(data)
+    except DecodeError:
+        return 0
+    return request.lease_revoke.ID or request.lease_grant.ID
+
+
 class Proposals:
     """One member's queue of proposals."""
 
@@ -46,6 +57,7 @@ class Proposals:
         self._holds_revocations = holds_revocations
         self.queue = ProposalQueue(judge)
         self._held: dict[bytes, int] = {}  # proposals that are set aside, each with its sender
+        self._held_leases: set[int] = set()  # the IDs of the revocations among them
         self._withdrawn: set[bytes] = set()  # still to be removed from the queue
         self._has_forwarded = False  # the queue may hold forwarded proposals
         self._binding: set[int] = set()  # the senders that have bound any of them to a term
@@ -87,15 +99,19 @@ class Proposals:
     def hold_revocations(self) -> None:
         """Take the revocations out of the queue if they must wait. Call it between `settle` and a batch."""
         if self._holds_revocations() and self.queue:
+            if not self._held:
+                self._held_leases.clear()
             self.queue.remove(self._hold)
 
     def _hold(self, sender: int, data: bytes) -> bool:
-        """Set a proposal aside if it is a revocation or a grant behind one, and return whether it is."""
+        """Set a proposal aside if it is a revocation or a grant of its ID, and return whether it is."""
         tag = first_tag(data)
-        must_wait = tag == _REVOKE_TAG or (tag == _GRANT_TAG and bool(self._held))
-        if must_wait:
-            self._held[data] = sender
-        return must_wait
+        if tag == _REVOKE_TAG:
+            self._held_leases.add(_lease_id(data))
+        elif tag != _GRANT_TAG or not self._held or _lease_id(data) not in self._held_leases:
+            return False
+        self._held[data] = sender
+        return True
 
     def tick(self) -> None:
         """Count one tick, and give up on a successor that is not elected in time."""
