@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pyetcd.raft import ConfChange, ConfChangeType, Progress, ProposalDropped
 from pyetcd.raft import MessageType as M
-from pyetcd.raft import Progress, ProposalDropped
 from pyetcd.raft.inflights import Inflights
 from pyetcd.raft.types import encoded_size
 from tests.support.raft_server import VOTERS, Lines, Server
@@ -155,3 +155,22 @@ def test_a_commit_index_that_was_lost_with_its_appends_is_sent_again() -> None:
     progress.become_probe()
     progress.acknowledged(2)
     assert progress.can_raise_commit(2)
+
+
+def test_a_waiting_read_is_answered_when_the_leader_becomes_the_sole_voter() -> None:
+    server = Server(voters=(1, 2)).lead()
+    server.hear(M.MsgAppResp, 2, index=server.node.last_index)
+    server.node.read_index(b"context")
+    server.settle()
+    assert server.reads == {}
+    server.node.apply_conf_change(ConfChange(ConfChangeType.ConfChangeRemoveNode, 2))
+    server.settle()
+    assert server.reads == {b"context": server.node.last_index}
+
+
+def test_a_postponed_read_is_answered_when_a_removal_commits_the_first_entry_of_the_term() -> None:
+    server = Server(voters=(1, 2)).lead()
+    server.node.read_index(b"context")
+    server.node.apply_conf_change(ConfChange(ConfChangeType.ConfChangeRemoveNode, 2))
+    server.settle()
+    assert server.reads == {b"context": server.node.last_index}

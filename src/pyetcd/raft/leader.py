@@ -180,8 +180,7 @@ def handle_heartbeat_response(raft: Raft, message: Message, progress: Progress) 
     if raft.lease_reads or not message.context:
         return
     raft.read_queue.acknowledge(message.from_, round_of(message.context))
-    for request, index in raft.read_queue.confirmed(raft.tracker.config.voters):
-        answer_read(raft, request, index)
+    answer_confirmed_reads(raft)
     if raft.gather_reads and raft.read_queue.wants_round():
         broadcast_heartbeat(raft)
 
@@ -287,6 +286,12 @@ def release_postponed_reads(raft: Raft) -> None:
     postponed, raft.postponed_reads = raft.postponed_reads, []
     for message in postponed:
         _confirm_read(raft, message)
+
+
+def answer_confirmed_reads(raft: Raft) -> None:
+    """Answer the waiting reads that a quorum of the present voters has confirmed."""
+    for request, index in raft.read_queue.confirmed(raft.tracker.config.voters):
+        answer_read(raft, request, index)
 
 
 def _confirm_read(raft: Raft, message: Message) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyetcd.raft import confchange
 from pyetcd.raft.changes import ConfChangeV2
 from pyetcd.raft.core import Raft
+from pyetcd.raft.leader import answer_confirmed_reads, release_postponed_reads
 from pyetcd.raft.replication import broadcast_append, maybe_commit, maybe_send_append
 from pyetcd.raft.roles import become_follower
 from pyetcd.raft.types import NONE, ConfState, Role
@@ -31,7 +32,9 @@ def switch_to(raft: Raft, outcome: confchange.Outcome) -> ConfState:
         return state
     if not state.voters:
         return state
+    answer_confirmed_reads(raft)  # a sole voter gets no further heartbeat response
     if maybe_commit(raft):
+        release_postponed_reads(raft)
         broadcast_append(raft)
     else:
         for id, progress in raft.tracker.ordered:  # newcomers need not wait for the next heartbeat
