@@ -275,7 +275,8 @@ def test_alarms_are_raised_listed_and_cleared_alike(twins: Twins) -> None:
         twins.ask(AlarmRequest(action=AlarmRequest.GET))
     for _ in range(60):
         action = chance.choice((AlarmRequest.GET, AlarmRequest.ACTIVATE, AlarmRequest.DEACTIVATE))
-        alarm = chance.choice((NONE, NOSPACE, CORRUPT, 3, -1))
+        unknown = () if action == AlarmRequest.ACTIVATE else (3, -1)  # only etcd raises those
+        alarm = chance.choice((NONE, NOSPACE, CORRUPT, *unknown))
         twins.ask(AlarmRequest(action=action, memberID=chance.choice((0, 5, 6)), alarm=alarm))
         twins.ask(AlarmRequest(action=AlarmRequest.GET, alarm=chance.choice((NONE, NOSPACE, CORRUPT, 3))))
         twins.ask(PutRequest(key=b"alarmed"))

@@ -11,6 +11,8 @@ from pyetcd.member.health.stalls import PATIENCE_TIMEOUTS
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (
+    AlarmRequest,
+    AlarmResponse,
     AuthRoleGrantPermissionRequest,
     AuthRoleGrantPermissionResponse,
     AuthRoleRevokePermissionRequest,
@@ -479,7 +481,18 @@ async def panic_during_a_start(stage: Stage) -> None:
     await stage.serves()
 
 
+async def alarm_of_an_unknown_type(stage: Stage) -> None:
+    """It is not raised. It can be cleared, because a Go member may have raised it."""
+    [machine], path = stage.machines, "/etcdserverpb.Maintenance/Alarm"
+    request = AlarmRequest(action=AlarmRequest.ACTIVATE, alarm=9)
+    assert "unknown alarm type 9" in await failure_of(stage.ask(machine, path, request, AlarmResponse))
+    assert not machine.member.alarms.seen
+    request.action = AlarmRequest.DEACTIVATE
+    await stage.ask(machine, path, request, AlarmResponse)
+
+
 SCHEDULES = (
+    Schedule(alarm_of_an_unknown_type, size=1),
     Schedule(panic_during_a_start, size=1),
     Schedule(power_cuts_on_an_smb_share, settings={"snapshot_count": 20, "snapshot_catchup_entries": 5}),
     Schedule(end_of_a_lease_with_many_keys),

@@ -16,6 +16,7 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
     AlarmMember,
     AlarmRequest,
+    AlarmType,
     DefragmentRequest,
     DowngradeInfo,
     DowngradeRequest,
@@ -94,10 +95,12 @@ class Maintenance:
 
     async def alarm(self, call: int, payload: bytes, meta: Meta) -> Body:
         """List, raise or clear alarms through the log. An unknown action is refused, because applying it
-        would crash Go members."""
+        would crash Go members. An alarm of an unknown type can only be cleared."""
         request, payload = strict.parse_logged(AlarmRequest, payload)
         if request.action not in AlarmRequest.AlarmAction.values():
             raise EtcdError(INVALID_ARGUMENT, f"etcdserver: unknown alarm action {request.action}")
+        if request.action == AlarmRequest.ACTIVATE and request.alarm not in AlarmType.values():
+            raise EtcdError(INVALID_ARGUMENT, f"etcdserver: unknown alarm type {request.alarm}")
         if request.action == AlarmRequest.GET:
             self._member.identity.require(meta)
         else:
