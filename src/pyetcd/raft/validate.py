@@ -78,8 +78,6 @@ def check(raft: Raft, message: Message) -> None:
     type = message.type
     if type in _LOCAL:
         raise LocalMessage
-    if type in _RESPONSES and message.from_ not in raft.tracker.progress:
-        raise PeerNotFound
     if type not in _WITHOUT_TERM:
         if not message.term:
             raise InvalidMessage(f"{type.name} without a term")
@@ -107,6 +105,8 @@ def check(raft: Raft, message: Message) -> None:
         _check_append_response(raft, message)
     elif type is MessageType.MsgHeartbeatResp and message.context and len(message.context) != 8:
         raise InvalidMessage("MsgHeartbeatResp with a context that is not ours")
+    if type in _RESPONSES and message.from_ not in raft.tracker.progress:
+        raise PeerNotFound
 
 
 def _check_append(message: Message) -> None:

@@ -14,6 +14,8 @@ from tests.member.virtual_time import run
 from tests.member.whole_members import configured, serving, voting
 from tests.support.log_lines import warnings
 
+FAILED = "failed to publish local member to cluster through raft"
+
 
 @pytest.mark.parametrize(("waited_seconds", "at_once"), [(0.01, False), (0.5, True)])
 def test_publishing_backs_off_only_after_a_quick_failure(
@@ -30,11 +32,23 @@ def test_publishing_backs_off_only_after_a_quick_failure(
             assert member.pending_proposals == at_once
             await asyncio.sleep(PUBLISH_RETRY_SECONDS)
             assert member.pending_proposals == 1
+            assert warnings(capfd, FAILED) == [], "its time has not run out"
             voters.network.heal()
             await publishing
 
     run(work())
-    line = warnings(capfd, "failed to publish local member to cluster through raft")[-1]
+
+
+def test_a_publication_that_times_out_is_logged(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    async def work() -> None:
+        async with voting(tmp_path) as voters:
+            member = voters.others(await voters.led())[0]
+            voters.network.part([member], voters.others(member))
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(member.writes.publish(), member.config.request_timeout_seconds + 1)
+
+    run(work())
+    [line] = warnings(capfd, FAILED)
     assert set(line) == {"local-member-id", "local-member-attributes", "publish-timeout", "error"}
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from pyetcd.member.peer.seams import PeerRefusal
 from pyetcd.member.replication.peers import INTRODUCTION_SECONDS
-from pyetcd.raft import Entry, InvalidMessage, InvariantBroken, Message
+from pyetcd.raft import Entry, InvalidMessage, InvariantBroken, Message, PeerNotFound
 from pyetcd.raft.codec import decode_message, encode_message
 from pyetcd.store.cluster import changes
 from pyetcd.store.cluster.members import Member
@@ -36,6 +36,21 @@ def test_only_messages_from_members_are_accepted() -> None:
     assert world.hears(THIRD)
     for sender in (LOCAL, NEW, GONE, 0, 2**64 - 1):
         assert not world.hears(sender)
+
+
+@pytest.mark.parametrize("type", [M.MsgProp, M.MsgReadIndex])
+def test_a_request_that_a_former_leader_sends_back_is_accepted(type: M) -> None:
+    world = World()
+    request = Message(type, to=LOCAL, from_=LOCAL, entries=[Entry(0, 0, 0, b"request")])
+    world.peers.process(request)
+    assert world.node.stepped == [request]
+
+
+def test_a_response_of_a_member_that_raft_does_not_know_yet_is_dropped_quietly() -> None:
+    world = World()
+    world.node.error = PeerNotFound()
+    world.peers.process(Message(M.MsgReadIndexResp, to=LOCAL, from_=OTHER, term=1))
+    assert world.failures == []
 
 
 def test_no_sender_gets_the_status_that_makes_it_exit() -> None:

@@ -510,8 +510,10 @@ class Writes:
                 await self.request(_RAFT.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER, payload, request)
                 return
             except errors.EtcdError as error:
-                # A member that catches up refuses at once, ten times a second.
-                if error.message != last_error or not isinstance(error, errors.TOO_MANY_REQUESTS):
+                # A member that catches up refuses at once, ten times a second. A snapshot ends a wait early.
+                is_repeated = error.message == last_error and isinstance(error, errors.TOO_MANY_REQUESTS)
+                is_early = self._clock() < asked + self._config.request_timeout_seconds
+                if not is_repeated and not (is_early and isinstance(error, errors.TIMEOUT)):
                     last_error = error.message
                     attributes = f"{{Name:{self._config.name} ClientURLs:[{' '.join(urls)}]}}"
                     fields = {

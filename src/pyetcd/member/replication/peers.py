@@ -5,6 +5,7 @@ Rules that hold here:
 * Raft gets only messages that come from members and are addressed to this one. No refusal is a 403, on which
   the sender would exit. Go etcd sends 500, although its source builds a 403. A removed member learns of its
   removal when it asks for a stream.
+* A request of this member may come back, because a former leader forwards it to its successor.
 * While there is a leader, an unknown sender is verified first. A known member is asked for the member list,
   and the sender's messages are accepted once it appears there. etcd accepts messages from anybody, and some
   of them stop it permanently.
@@ -31,13 +32,23 @@ from pyetcd.base import logs
 from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.peer.answers import CallFailed, ClusterInfo, has_served
 from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.peer import FORWARDED
 from pyetcd.member.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.thinning import RecentAppends, Thinning
 from pyetcd.net.urls import Url, UrlError, parse_url, parse_urls
 from pyetcd.proto.raft_pb2 import ConfChange
-from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType
+from pyetcd.raft import (
+    NONE,
+    Entry,
+    EntryType,
+    InvalidMessage,
+    InvariantBroken,
+    Message,
+    MessageType,
+    PeerNotFound,
+)
 from pyetcd.raft.validate import BeyondLog
 from pyetcd.store.cluster import changes
 from pyetcd.store.cluster.datadir import DataDirError
@@ -249,6 +260,8 @@ class Peers:
             deliver(message)
         except InvariantBroken as error:
             self._on_failure(error)
+        except PeerNotFound:  # a response, and the configuration here lacks its sender; etcd drops it too
+            pass
         except BeyondLog as beyond:  # mypyc wants a name for each type
             if not self._may_lead(message):
                 raise
@@ -315,6 +328,8 @@ class Peers:
         if message.to != cluster.local_id:
             self._warn_rejected("to mismatch member", "mismatch-member-id", message.to)
             raise PeerRefusal(REFUSED, "cannot process message to mismatch member")
+        if sender == cluster.local_id and message.type in FORWARDED:
+            return
         if sender not in self._connected and not self.hears(sender):
             self._warn_rejected("from unknown member", "unknown-member-id", sender)
             raise PeerRefusal(NOT_YET, "cannot process message from unknown member")
