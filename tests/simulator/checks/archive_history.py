@@ -11,11 +11,9 @@ from typing import TYPE_CHECKING
 
 from pyetcd.member.applying.outcomes import UNKNOWN, is_summary
 from pyetcd.proto.kv_pb2 import KeyValue
-from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from pyetcd.server.archive.catalog import Catalog, Window, find
 from pyetcd.server.archive.errors import ArchiveError, Damaged
-from pyetcd.server.archive.replay import ArchiveReplay, Wish
-from pyetcd.store.mvcc.answer import Answer, finish
+from pyetcd.server.archive.replay import Wish
 from tests.clusters.history import Outcome, Violation
 from tests.simulator.world.surroundings import EPOCH
 
@@ -70,14 +68,9 @@ def own_windows(run: Run) -> list[Window]:
 
 def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
     """Raise Violation unless a restore has the keys that a client has `read`. Raises ArchiveError."""
-
-    def keys(replay: ArchiveReplay) -> list[KeyValue]:
-        """The store may have gone on by one entry, which the restore does not keep."""
-        work = replay.store.range(RangeRequest(key=b"\0", range_end=b"\0", revision=revision))
-        answer = work if isinstance(work, Answer) else finish(work)
-        return list(RangeResponse.FromString(b"".join(answer.body)).kvs)
-
-    restored = run.cluster.archive.look_at(Wish(revision), [own_windows(run)[-1].catalog], keys)
+    _, restored = run.cluster.archive.look_at(
+        Wish(revision), [own_windows(run)[-1].catalog], lambda replay: None
+    )
     if restored != list(read):
         odd = [kv.key for kv in (*restored, *read) if kv not in restored or kv not in read]
         raise Violation(

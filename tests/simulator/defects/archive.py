@@ -36,6 +36,11 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "a restore keeps the entry that has shown where its revision ends",
+        ("server/archive/replay.py", "self._backend.pause_commits()", "pass"),
+        schedule="archive_of_a_killed_member",
+    ),
+    defect(
         "entries from before a restart are archived with nothing to check them by",
         ("member/applying/outcomes.py", "self._by_index[entry.index] = self._start_summary", "pass"),
         schedule="archive_of_a_killed_member",

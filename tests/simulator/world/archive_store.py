@@ -8,17 +8,21 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.server.archive import bases, calls, layout, objects
 from pyetcd.server.archive.catalog import Catalog, Window, read_catalogs
 from pyetcd.server.archive.errors import ArchiveError, Missing, Taken, Unavailable
 from pyetcd.server.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.store.mvcc.answer import finish
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Database
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.rare_states import State, enter
 from tests.simulator.world.disk import PowerCut
 from tests.simulator.world.machine import Machine
@@ -159,9 +163,28 @@ class SimulatedStore:
         def look(replay: ArchiveReplay) -> tuple[int, int]:
             return replay.reached.revision, finish(replay.store.hash_kv(replay.reached.revision)).hash
 
-        return self.look_at(wish, catalogs, look)
+        (revision, hash), keys = self.look_at(wish, catalogs, look)
+        assert all(each.mod_revision <= revision for each in keys), f"the file goes beyond {revision}"
+        return revision, hash
 
-    def look_at(self, wish: Wish, catalogs: Sequence[Catalog], look: Callable[[ArchiveReplay], Any]) -> Any:
-        """Return what `look` sees in a restore. A real thread keeps this out of the simulated loop."""
+    def look_at(
+        self, wish: Wish, catalogs: Sequence[Catalog], look: Callable[[ArchiveReplay], Any]
+    ) -> tuple[Any, list[KeyValue]]:
+        """Restore, and return what `look` has seen and the keys in the resulting file.
+
+        A real thread keeps this out of the simulated loop.
+        """
         with scratch_database() as path, ThreadPoolExecutor(1) as thread:
-            return thread.submit(rebuild, catalogs or self.catalogs(), wish, path, look).result()
+            seen = thread.submit(rebuild, catalogs or self.catalogs(), wish, path, look).result()
+            return seen, thread.submit(_live_keys, path).result()
+
+
+def _live_keys(path: str) -> list[KeyValue]:
+    """Return the latest state of the keys in a database, in their order."""
+    with (
+        closing(Database.open(OsFiles(), path, read_only=True, checksums=False)) as database,
+        closing(database.pin()) as pinned,
+    ):
+        records = [KeyValue.FromString(record) for _, record in pinned.scan(schema.KEY, b"")]
+    latest = {record.key: record for record in records}
+    return [latest[key] for key in sorted(latest) if latest[key].version]  # a tombstone has only its key
