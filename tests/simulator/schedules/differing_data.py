@@ -236,6 +236,7 @@ async def a_compaction_at_revision_zero_causes_no_alarm(stage: Stage) -> None:
     leader = await stage.leader()
     await stage.compact(leader, 0)
     await stage.put(leader, b"key")
+    await asyncio.sleep(1.0)  # or the start would replay the compaction
     restart(stage, stage.others(leader)[0])
     await asyncio.sleep(8.0)
     assert not leader.member.alarms.seen
