@@ -39,6 +39,15 @@ ONCE_THERE = (
         (INVARIANTS, "applied.entry, *changes[-2:-1])", "applied.entry)"),
         schedule="a_torn_catch_up_leaves_one_change_of_members_uncommitted_at_most",
     ),
+    defect(
+        "a late founder replays what an earlier process has applied",
+        (
+            "member/bootstrap/opening.py",
+            "self._first_index_of_a_leader(position.index)",
+            "min(position.index, 1)",
+        ),
+        schedule="a_late_founder_replays_nothing_that_an_earlier_process_has_applied",
+    ),
 )
 
 IMAGINED = (

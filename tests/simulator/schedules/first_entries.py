@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from unittest import mock
 
+from pyetcd.member.bootstrap import opening
 from pyetcd.raft import Message, MessageType
 from pyetcd.store.cluster.datadir import OtherIncarnation
 from pyetcd.store.cluster.side_files import GaveWay
@@ -76,6 +78,24 @@ async def a_late_founder_with_one_entry_does_not_lead(stage: Stage) -> None:
     await stage.serves()
 
 
+async def a_late_founder_replays_nothing_that_an_earlier_process_has_applied(stage: Stage) -> None:
+    """It has the founding entries, and nothing from any leader."""
+    *pair, late = stage.machines
+    late_id = late.member.id
+    leader = await found_again(stage, stage.machines, lambda message: late_id in (message.to, message.from_))
+    await stage.put(leader, b"key", b"value")
+    await asyncio.sleep(1.0)
+    assert late.member.consensus.node.last_index == FIRST_OF_A_LEADER - 1
+    late.kill()
+    for machine in pair:
+        machine.kill()
+        stage.start_again(machine)
+    await stage.serves(*pair)
+    stage.start_again(late)
+    assert await value_at(stage, late) == b"value"
+    assert late.member.consensus.begun_anew_at > FIRST_OF_A_LEADER, "it has got no snapshot"
+
+
 # The last copy returns before a wiped majority has applied its founding entry.
 
 
@@ -136,8 +156,9 @@ async def a_founder_takes_no_entries_of_the_last_copy_through_another(stage: Sta
     stage.cluster.network.cut([(first.name, survivor.name), (survivor.name, first.name)])
     drop(first, lambda message: True)
     relay.intercept(None)
-    stage.start_again(survivor)
-    await stage.serves(survivor, relay)
+    with mock.patch.object(opening._Opening, "_first_index_of_a_leader", return_value=0):
+        stage.start_again(survivor)  # it sends entries, as it would if it had only been cut off
+        await stage.serves(survivor, relay)
     survivor.kill()
     first.intercept(None)
     await ends_with(stage, first, GaveWay)
@@ -216,6 +237,7 @@ async def a_founder_that_has_not_applied_the_founding_entry_can_lead(stage: Stag
 
 SCHEDULES = (
     Schedule(a_late_founder_with_one_entry_does_not_lead),
+    Schedule(a_late_founder_replays_nothing_that_an_earlier_process_has_applied),
     Schedule(a_new_cluster_takes_no_write_from_a_last_copy_that_dials_it),
     Schedule(a_new_cluster_takes_no_write_from_a_last_copy_that_it_dials),
     Schedule(a_founder_takes_no_entries_of_the_last_copy_after_its_own),
