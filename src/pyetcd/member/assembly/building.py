@@ -159,7 +159,7 @@ class Parts:
         self.incarnation_guard.begin(self.store.revision, self.state)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)
-        self._build_requests(config, opened)
+        self._build_requests(config, opened, wire)
         self._build_administration(config, opened)
         self._connect_parts(wire)
 
@@ -372,7 +372,7 @@ class Parts:
             clock=self._loop.time,
         )
 
-    def _build_requests(self, config: ServerConfig, opened: Opened) -> None:
+    def _build_requests(self, config: ServerConfig, opened: Opened, wire: PeerWire) -> None:
         """Build the parts that take the clients' writes and lease requests."""
         loop = self._loop
         timeout = config.request_timeout_seconds
@@ -450,6 +450,7 @@ class Parts:
             spawn=self.background.spawn,
             ask_seconds=config.peer_answer_seconds,
             again_seconds=config.request_timeout_seconds,
+            connections=wire.connections,
         )
 
     def _build_administration(self, config: ServerConfig, opened: Opened) -> None:

@@ -50,16 +50,21 @@ class Leader:
                 attempt.reschedule(0)
 
     async def ask[T](
-        self, question: Callable[[Url], Awaitable[T]], is_repeatable: bool = False, is_urgent: bool = False
+        self,
+        question: Callable[[Url], Awaitable[T]],
+        is_repeatable: bool = False,
+        is_urgent: bool = False,
+        room: asyncio.Semaphore | None = None,
     ) -> T:
         """Call `question` with the leader's URLs until it succeeds.
 
         CallFailed causes a retry, so `question` may raise it only if a retry is safe. Its other errors
         propagate. If it `is_repeatable`, it may also be cancelled at any moment and called again. One that
-        `is_urgent` never queues behind others, which may wait for the leader's disk. Raises WeLead, or
-        NO_LEADER or TIMEOUT when the time is up.
+        `is_urgent` never queues behind others, which may wait for the leader's disk. One that brings its
+        own `room` queues only there. Raises WeLead, or NO_LEADER or TIMEOUT when the time is up.
         """
-        room = self._urgent_room if is_urgent else self._room
+        if room is None:
+            room = self._urgent_room if is_urgent else self._room
         try:
             async with asyncio.timeout(self._timeout_seconds), room:
                 while True:

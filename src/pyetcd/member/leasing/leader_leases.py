@@ -9,6 +9,9 @@ A single renewal may wait at the leader, but a batch at first never does. So bat
 single ones fill half of the places for urgent requests. Those renewals of a batch that have to wait are sent
 again, in requests that may. If they wait for the leader's disk, they are no longer urgent, and their
 streams may put them off.
+
+A Go leader takes no batches, so each renewal needs a connection. A Go follower has one under way for each of
+its clients' streams. To keep as many leases alive, these renewals get far more places than other requests.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ from pyetcd.raft import Node
 
 LINGER_SECONDS = 0.005
 UNDER_WAY_MAX = 32 * BATCH_MAX  # renewals; each takes up to 1 KiB while it waits
+AT_GO_LEADER_MAX = 4096  # requests; even half a second away, more would only wait for this member's CPU
 _BUSY_RENEWALS_PER_SECOND = 200  # up to this rate, lingering would seldom find a second renewal
 
 
@@ -57,9 +61,14 @@ class LeaderLeases:
         spawn: Callable[[Coroutine[None, None, None]], None],
         ask_seconds: float,
         again_seconds: float,
+        connections: int = 0,
     ) -> None:
         """A URL gets `ask_seconds` for its answer. If it stays silent, it gets at least `again_seconds` the
-        next time: its connection may have died, but the leader may also be waiting for its disk."""
+        next time: its connection may have died, but the leader may also be waiting for its disk.
+
+        `connections` is the peers' share of the file descriptors, or 0 for no limit. Only a leader accepts
+        many connections of peers, so a follower may dial as many.
+        """
         self._leases = leases
         self._node = node
         self._leader = leader
@@ -67,6 +76,8 @@ class LeaderLeases:
         self._spawn = spawn
         self._ask_seconds = ask_seconds
         self._again_seconds = max(ask_seconds, again_seconds)
+        places = max(2 * ASKED_AT_ONCE, min(connections or AT_GO_LEADER_MAX, AT_GO_LEADER_MAX))
+        self._room_at_go_leader = asyncio.Semaphore(places)
         self._load = Load()
         self._under_way = 0  # requests with renewals
         self._urgent = 0  # those of them that have or await a place for urgent requests
@@ -78,10 +89,10 @@ class LeaderLeases:
 
     @property
     def capacity(self) -> int:
-        """How many renewals this member should have under way. A stream takes up to half of them.
+        """How many renewals this member should have under way. A stream takes up to half, and always one.
 
-        Without batches, each needs a place for urgent requests. Until that is known, a stream gets more than
-        the single ones, so that it comes to send a batch even if they all wait.
+        Without batches, each needs a connection. Until that is known, a stream gets more than the single
+        ones, so that it comes to send a batch even if they all wait.
         """
         if self._term_with_batches == self._node.term or self._is_leading():
             return UNDER_WAY_MAX
@@ -179,6 +190,7 @@ class LeaderLeases:
                     answered,
                     fail,
                     is_urgent,
+                    None if self._may_batch() else self._room_at_go_leader,
                 )
         finally:
             self._under_way -= 1
@@ -213,7 +225,7 @@ class LeaderLeases:
 
     def _answered(self, renewals: Sequence[_Renewal], could_wait: bool, ttls: Sequence[int] | None) -> None:
         """Pass on the TTLs of a batch, and ask again for the renewals that have none."""
-        if ttls is None:  # they may wait at a Go leader, and be more than there are urgent places
+        if ttls is None:
             for renewal in renewals:
                 self._send([renewal], is_urgent=False)
             return
@@ -237,6 +249,7 @@ class LeaderLeases:
         answered: Callable[[T], object],
         fail: Fail,
         is_urgent: bool,
+        room: asyncio.Semaphore | None = None,
     ) -> None:
         silent: list[Url] = []
 
@@ -248,7 +261,7 @@ class LeaderLeases:
                 raise
 
         try:
-            answer = await self._leader.ask(ask, is_repeatable=True, is_urgent=is_urgent)
+            answer = await self._leader.ask(ask, is_repeatable=True, is_urgent=is_urgent, room=room)
         except WeLead:
             self._leases.when_primary(again, fail)
         except FAILURES as error:  # a caller is waiting, so every error must reach it

@@ -110,6 +110,7 @@ class PeerWire:
             streamed_paths=STREAMED_PATHS,
             local_address=local_address,
         )
+        self.connections = connections
         self._tls = tls
         self._dial_timeout_seconds = dial_timeout_seconds
         self._owners: dict[int, CallOwner] = {}

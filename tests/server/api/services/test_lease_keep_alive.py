@@ -825,6 +825,38 @@ def test_renewals_that_wait_at_a_go_leader_hold_up_no_other_stream(bursts: int) 
     virtual_time.run(scenario())
 
 
+@pytest.mark.parametrize(("connections", "at_once"), [(0, 300), (200, 200)])
+def test_each_stream_has_a_renewal_under_way_at_a_go_leader_while_descriptors_last(
+    connections: int, at_once: int
+) -> None:
+    asked: list[int] = []
+
+    async def renew(url: object, lease: int, seconds: float) -> int:
+        asked.append(lease)
+        await asyncio.sleep(0.5)
+        return TTL
+
+    async def scenario() -> None:
+        line, node = Line(), SimpleNamespace(lead=2, term=1, is_leader=False)
+        cluster = small_cluster.membership(small_cluster.member(1), small_cluster.member(2))
+        calls = SimpleNamespace(renew=renew, renew_many=AsyncMock(return_value=None))
+        leader = Leader(cluster, node, ServerConfig().request_timeout_seconds, lambda url: 0)
+        line.member.leader_leases = LeaderLeases(
+            line.leases, node, leader, calls, asyncio.create_task, 2.0, 2.0, connections
+        )
+        streams = [line.open(CALL + number, line) for number in range(1, 301)]
+        for is_known in (False, True):  # that the leader takes no batches
+            asked.clear()
+            for stream in streams:
+                flood(stream, 1)
+            await asyncio.sleep(0.1)
+            assert len(asked) == at_once if is_known else len(asked) >= at_once
+            await asyncio.sleep(1.0)
+            assert line.shared.unanswered == 0
+
+    virtual_time.run(scenario())
+
+
 def test_only_the_longest_queues_are_closed_when_too_many_requests_wait(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
