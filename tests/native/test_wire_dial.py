@@ -286,13 +286,14 @@ def test_requests_share_a_kept_connection(harness, peer):
     assert len({event.meta.peer for event in peer.events("HTTP")}) == 1
 
 
-def test_few_connections_are_kept(harness, peer):
-    for _ in range(8):
-        harness.server.dial(at(peer), "GET", "/hold", [])
-    for event in peer.wait("HTTP", 8):
-        peer.server.http_reply(event.call, 200, [], b"")
-    harness.wait("RESPONSE", 8)
-    until(lambda: peer.server.connections() == 4)
+def test_the_connections_of_a_burst_are_kept_for_the_next(harness, peer):
+    for count in (20, 40):
+        for _ in range(20):
+            harness.server.dial(at(peer), "GET", "/hold", [])
+        for event in peer.wait("HTTP", count)[-20:]:
+            peer.server.http_reply(event.call, 200, [], b"")
+        harness.wait("RESPONSE", count)
+    assert len({event.meta.peer for event in peer.events("HTTP")}) < 30  # the last may not be back yet
 
 
 def test_streams_and_uploads_have_connections_of_their_own(harness, peer):

@@ -28,7 +28,9 @@ use crate::server::calls::outflow::OutBody;
 use crate::server::handover::commands::Route;
 use crate::server::transport::io::{Core, Io, Sniffed, Transport};
 
-const KEPT_MAX: usize = 4;
+/// As in etcd. Each renewal that goes to a Go leader takes a link. If those were not kept, each would cost a
+/// handshake, and a few hundred a second would use up the local ports.
+const KEPT_MAX: usize = 1024;
 const KEPT_TIME: Duration = Duration::from_secs(30);
 
 type PoolKey = (String, usize);
