@@ -194,6 +194,8 @@ class Requests:
             request.sort_order = chance.choice((-1, 3, 99))
         if self._once_in(50):
             request.sort_target = chance.choice((-1, 5, 99))
+        if request.sort_order == RangeRequest.NONE and 0 < request.sort_target < 5:
+            request.limit = min(request.limit, 0)  # real etcd would sort only the first keys
         return request
 
     def stream(self) -> RangeRequest:

@@ -107,18 +107,7 @@ class Twin:
         response.header.revision = self._seen
         if request.count_only:
             return response
-        filtered = any(
-            (
-                request.min_mod_revision,
-                request.max_mod_revision,
-                request.min_create_revision,
-                request.max_create_revision,
-            )
-        )
         target, order, limit = request.sort_target, request.sort_order, request.limit
-        default = order == RangeRequest.NONE or (target == RangeRequest.KEY and order == RangeRequest.ASCEND)
-        if default and not filtered and limit > 0:
-            found = found[: limit + 1]
         found = [kv for kv in found if self._passes(request, kv)]
         if target != RangeRequest.KEY or order == RangeRequest.DESCEND:
             names = {

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.proto.errors import COMPACTED, FUTURE_REVISION
+from pyetcd.proto.errors import COMPACTED, FUTURE_REVISION, EtcdError
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.large_records import SLICE_BYTES
 from pyetcd.store.mvcc.reader import Reader
 from pyetcd.store.mvcc.store import Store
@@ -100,20 +101,44 @@ def test_a_stream_fails_when_a_compaction_overtakes_it() -> None:
         next(store.range_stream(RangeRequest(key=b"0", revision=500), LIMIT, lambda more: True))
 
 
-def test_a_sort_target_without_an_order_sorts_each_message_and_loses_nothing() -> None:
-    store = Store(MemoryBackend(), Book(), Background())
-    for number in range(30):
-        store.put_simple(b"%06d" % number, b"%06d" % (1000 - number))
-    request = RangeRequest(key=b"0", range_end=b"\0", sort_target=RangeRequest.VALUE)
-    found = messages(store, request)
-    assert [len(message.kvs) for message in found] == [10, 20]
-    for message in found:
-        values = [kv.value for kv in message.kvs]
-        assert values == sorted(values)
-    assert {kv.key for message in found for kv in message.kvs} == {b"%06d" % number for number in range(30)}
-    request = RangeRequest(key=b"0", range_end=b"\0", limit=2, sort_target=1, keys_only=True)
-    keys_only = messages(store, request)
-    assert [(kv.key, kv.value) for kv in keys_only[0].kvs] == [(b"000000", b""), (b"000001", b"")]
+@pytest.mark.parametrize("limit", [0, 1, 11, 40, 41, -1])
+@pytest.mark.parametrize("target", ["CREATE", "MOD", "VALUE"])
+def test_a_sort_target_without_an_order_sorts_the_whole_range(target: str, limit: int) -> None:
+    store, keys = filled(0), [b"%06d" % number for number in range(40, 0, -1)]
+    for age, key in enumerate(keys):
+        store.put_simple(key, b"%06d" % age)
+    request = RangeRequest(key=b"0", range_end=b"\0", sort_target=target, limit=limit)
+    due = keys[:limit] if limit > 0 else keys
+    answer = store.range(request)
+    assert isinstance(answer, Answer)
+    for found in (messages(store, request), [RangeResponse.FromString(b"".join(answer.body))]):
+        assert [kv.key for message in found for kv in message.kvs] == due
+        assert (found[-1].count, found[-1].more) == (40, len(due) < 40)
+
+
+def test_a_sorted_stream_is_refused_if_it_would_hold_the_order_of_too_many_keys(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("pyetcd.store.mvcc.stream.SORTED_KEYS_MAX", 20)
+    store, request = filled(20), RangeRequest(key=b"0", range_end=b"\0", sort_target="MOD")
+    assert [len(message.kvs) for message in messages(store, request)] == [10, 10]
+    store.put_simple(b"1", b"")
+    with pytest.raises(EtcdError, match="does not support custom sort orders for more than 20 keys"):
+        messages(store, request)
+    request.limit = 20
+    assert messages(store, request)[-1].more
+
+
+def test_a_sorted_stream_that_is_not_read_holds_up_no_compaction() -> None:
+    store = filled(30)
+    request = RangeRequest(key=b"0", range_end=b"\0", sort_target="MOD")
+    stream = filter(None, store.range_stream(request, LIMIT, lambda more: True))
+    next(stream)
+    store.put_simple(b"000020", b"newer")
+    assert not store._reader.pins.has_below(store.revision)
+    store._reader.compact_revision = store.revision
+    with pytest.raises(COMPACTED):
+        next(stream)
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,10 @@
 """Answers a RangeRequest, with all its options, as encoded bytes.
 
-The steps follow etcd's order (server/etcdserver/txn/range.go), because clients can see its quirks:
+The steps follow etcd's order (server/etcdserver/txn/range.go):
 
-* The limit applies during the read only with the default order and no revision filter. Otherwise the whole
+* The limit applies during the read only in key order and without a revision filter. Otherwise the whole
   range is read, filtered, sorted and then truncated.
-* With a sort target other than KEY and no sort order, the first limit + 1 keys are taken in key order. They
-  are then sorted ascending by the target.
+* A sort target without a sort order means ascending. etcd then sorts only the first limit + 1 keys.
 * `count` is the number of keys in the range at the revision, regardless of filters and limit.
 * `more` is set only if a positive limit truncated the result.
 * keys_only omits only the values, as in etcd 3.6. etcd 3.7 also omits the leases, which identify locks,
@@ -17,7 +16,7 @@ caller can send the response in pieces, a large range leaves its records out (se
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import RangeRequest
@@ -52,6 +51,7 @@ def upper_end(range_end: bytes) -> bytes | None:
 
 
 def default_order(request: RangeRequest) -> bool:
+    """Whether the request has no sort order, or that of the keys."""
     return request.sort_order == NONE or (request.sort_target == KEY and request.sort_order == ASCEND)
 
 
@@ -98,6 +98,15 @@ def as_answer(revision: int, work: Parts | Job[Parts]) -> Work:
 def _answer_later(revision: int, job: Job[Parts]) -> Job[Answer]:
     parts = yield from job
     return Answer(revision, parts)
+
+
+class Chosen(NamedTuple):
+    """The rows of a response in their order. `keys` is empty unless the response needs no records."""
+
+    revisions: PackedRevisions
+    keys: list[bytes]
+    more: bool
+    total: int
 
 
 class Ranges:
@@ -229,60 +238,58 @@ class Ranges:
 
     def _selected(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         """Answer any range: read, filter, sort and truncate."""
-        reader = self._reader
-        start, end, limit = request.key, upper_end(request.range_end), request.limit
-        filtered = has_filters(request)
-        total = yield from reader.count(start, end, bound)
-        cut_early = default_order(request) and not filtered and 0 < limit < MAX_INT64
-        descending = request.sort_order == DESCEND
-        rows: TopRows[Row] | SortedRows[Row]
-        is_by_value = request.sort_target == VALUE  # its rows only select the keys, and stay in their order
-        rows = (
-            TopRows(limit, descending)
-            if 0 < limit <= TOP_ROWS and not is_by_value
-            else SortedRows(descending)
-        )
-        wanted = limit + 1 if cut_early else MAX_ROWS
-        needs_fields = filtered or request.sort_target in (CREATE, VERSION)
-        reads_records = needs_fields and not request.keys_only
-        for keys, revisions in reader.rows(start, end, bound, wanted, pages_in=reads_records):
-            if keys:
-                records: list[bytes] = []
-                if reads_records:
-                    records = reader.records(revisions)
-                elif needs_fields:
-                    records = yield from reader.without_values(keys, revisions, bound)
-                found = _sort_rows(request, keys, revisions, records)
-                records = []  # a job that waits must not hold them
-                if isinstance(rows, SortedRows) or rows.added < limit:
-                    reader.kept_bytes += ROW_BYTES * len(found)
-                rows.add(found)
-            yield
-        more = 0 < limit < rows.added
-        count = limit if more else rows.added
-        left = rows.added if is_by_value else count
+        chosen = yield from choose(self._reader, request, bound)
         parts: Parts = []
-        chosen = PackedRevisions([])
-        chosen_keys: list[bytes] = []
-        while left:
-            taken = rows.take(min(left, SLICE_KEYS))
-            chosen.add([revision for _, revision in taken])
-            if request.keys_only and request.sort_target == KEY:  # such a list needs no records
-                chosen_keys += [key for key, _ in taken if isinstance(key, bytes)]
-            left -= len(taken)
-            yield
-        while isinstance(rows, SortedRows) and rows.drop():
-            yield
-        if is_by_value:
-            chosen = yield from by_value(reader, chosen, descending, count)
-        yield from read_into(
-            parts, Selection(reader, bound, chosen, chosen_keys, request.keys_only), left_out
-        )
-        if more:
+        listing = Selection(self._reader, bound, chosen.revisions, chosen.keys, request.keys_only)
+        yield from read_into(parts, listing, left_out)
+        if chosen.more:
             parts.append(MORE)
-        if total:
-            parts.append(b"\x20" + varint(total))
+        if chosen.total:
+            parts.append(b"\x20" + varint(chosen.total))
         return parts
+
+
+def choose(reader: Reader, request: RangeRequest, bound: int) -> Job[Chosen]:
+    """Filter, sort and truncate the rows of a range of several keys. The caller must pin `bound`."""
+    start, end, limit = request.key, upper_end(request.range_end), request.limit
+    filtered = has_filters(request)
+    total = yield from reader.count(start, end, bound)
+    descending = request.sort_order == DESCEND
+    rows: TopRows[Row] | SortedRows[Row]
+    is_by_value = request.sort_target == VALUE  # its rows only select the keys, and stay in their order
+    rows = TopRows(limit, descending) if 0 < limit <= TOP_ROWS and not is_by_value else SortedRows(descending)
+    needs_fields = filtered or request.sort_target in (CREATE, VERSION)
+    reads_records = needs_fields and not request.keys_only
+    for keys, revisions in reader.rows(start, end, bound, MAX_ROWS, pages_in=reads_records):
+        if keys:
+            records: list[bytes] = []
+            if reads_records:
+                records = reader.records(revisions)
+            elif needs_fields:
+                records = yield from reader.without_values(keys, revisions, bound)
+            found = _sort_rows(request, keys, revisions, records)
+            records = []  # a job that waits must not hold them
+            if isinstance(rows, SortedRows) or rows.added < limit:
+                reader.kept_bytes += ROW_BYTES * len(found)
+            rows.add(found)
+        yield
+    more = 0 < limit < rows.added
+    count = limit if more else rows.added
+    left = rows.added if is_by_value else count
+    chosen = PackedRevisions([])
+    chosen_keys: list[bytes] = []
+    while left:
+        taken = rows.take(min(left, SLICE_KEYS))
+        chosen.add([revision for _, revision in taken])
+        if request.keys_only and request.sort_target == KEY:  # such a list needs no records
+            chosen_keys += [key for key, _ in taken if isinstance(key, bytes)]
+        left -= len(taken)
+        yield
+    while isinstance(rows, SortedRows) and rows.drop():
+        yield
+    if is_by_value:
+        chosen = yield from by_value(reader, chosen, descending, count)
+    return Chosen(chosen, chosen_keys, more, total)
 
 
 def _sort_rows(
@@ -301,22 +308,18 @@ def _sort_rows(
     for key, revision, record in zip(keys, revisions, records, strict=True):
         if filtered and not _passes(request, record):
             continue
-        rows.append((0 if target == VALUE else sort_key(target, key, revision, record), revision))
+        rows.append((0 if target == VALUE else _sort_key(target, key, revision, record), revision))
     return rows
 
 
-def sort_key(target: int, key: bytes, revision: int, record: bytes) -> bytes | int:
-    """Return the sort key of a row. `target` is a RangeRequest.SortTarget."""
+def _sort_key(target: int, key: bytes, revision: int, record: bytes) -> bytes | int:
+    """Return the sort key of a row. `target` is a RangeRequest.SortTarget other than VALUE."""
     if target == KEY:
         return key
     if target == MOD:
         return main_of(revision)
     seen = view(record)
-    if target == CREATE:
-        return seen.create_revision
-    if target == VERSION:
-        return seen.version
-    return record[seen.value_start : seen.value_end]
+    return seen.create_revision if target == CREATE else seen.version
 
 
 def _passes(request: RangeRequest, record: bytes) -> bool:

@@ -5,13 +5,15 @@ doubles after a message below half the request size limit, and halves after one 
 first message fixes the revision. Only the last has a header, `more` and `count`. `count` covers the whole
 range from the start key.
 
-A sort target without a sort order sorts each message separately. etcd then continues after whichever key
-sorted last, so its later messages repeat or miss keys. This module returns each key exactly once.
+etcd refuses a sort order, but takes a sort target without one, and then sorts each message separately. Here
+the whole range is sorted first. A stream holds that order until its client has read all, so one of more than
+`SORTED_KEYS_MAX` keys is refused like a sort order.
 
 A message ends early if its connection has no room for more, at about `LIGHT_BYTES`. So no stream waits for
 others, and one that is not read costs little.
 
-A stream may be slow, so it pins nothing. If a compaction overtakes it, it fails with COMPACTED, as in etcd.
+A stream may be slow, so it pins its revision only while it sorts. If a compaction overtakes it, it fails with
+COMPACTED, as in etcd.
 """
 
 from __future__ import annotations
@@ -21,18 +23,20 @@ from typing import NamedTuple
 
 from pyetcd.base.containers.fair_queue import LIGHT_BYTES
 from pyetcd.proto import errors
+from pyetcd.proto.errors import UNIMPLEMENTED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import varint
 from pyetcd.store.mvcc.answer import Job
 from pyetcd.store.mvcc.large_records import LARGE_BYTES
-from pyetcd.store.mvcc.ranges import KEY, MAX_INT64, Parts, kvs, resolve, sort_key, upper_end
+from pyetcd.store.mvcc.ranges import KEY, MAX_INT64, Parts, choose, kvs, resolve, upper_end
 from pyetcd.store.mvcc.reader import SLICE_KEYS, Reader
 from pyetcd.store.mvcc.record import MORE
-from pyetcd.store.mvcc.revision import bound_of
+from pyetcd.store.mvcc.revision import bound_of, whole_main
 
 FIRST_LIMIT = 10
 NEGATIVE_LIMIT = 1 << 15  # the same for a negative limit, for which etcd sends one message of any size
 MESSAGE_BYTES_MAX = 16 << 20  # a message ends early at this size, where large values follow small ones
+SORTED_KEYS_MAX = 100_000  # their order takes about as much memory as a stream's unsent messages
 
 
 class StreamMessage(NamedTuple):
@@ -64,6 +68,9 @@ def range_stream(
         last = yield from reading.last_message([], 0, request.key)
         yield last
         return
+    if request.sort_target != KEY and request.range_end:
+        yield from _sorted(reader, request, reading, target_bytes)
+        return
     total_limit = request.limit if request.limit > 0 else MAX_INT64
     limit = NEGATIVE_LIMIT if request.limit < 0 else min(FIRST_LIMIT, total_limit)
     sent = 0
@@ -74,9 +81,7 @@ def range_stream(
             if not rows.read_slice() or len(rows.revisions) > SLICE_KEYS:
                 yield None
         parts, taken = yield from reading.fill(rows.revisions, min(limit, len(rows.revisions)))
-        last_key, revisions = rows.take(taken)
-        if request.sort_target != KEY:
-            parts = _sorted(request, revisions, parts)
+        last_key = rows.take(taken)
         sent += taken
         if not rows.revisions:
             last = yield from reading.last_message(parts, sent, None)
@@ -116,10 +121,7 @@ class _Reading:
             raise errors.COMPACTED
 
     def fill(self, revisions: list[int], wanted: int) -> Job[tuple[Parts, int]]:
-        """Read up to `wanted` records for one message, and return them with their number.
-
-        They are encoded, unless they have yet to be sorted.
-        """
+        """Read up to `wanted` records for one message, and return them encoded, with their number."""
         reader, request, has_room = self._reader, self._request, self._has_room
         parts: Parts = []
         taken = size = 0
@@ -134,9 +136,7 @@ class _Reading:
             while self._revision >= reader.compact_revision and not reader.has(some):
                 yield
             self.check_revision()
-            records = reader.records(some)
-            if request.sort_target == KEY:
-                records = kvs(request, records)
+            records = kvs(request, reader.records(some))
             parts += records
             size += reader.keep(records)
             taken += len(some)
@@ -153,13 +153,29 @@ class _Reading:
         return StreamMessage(self._current, parts, sum(map(len, parts)))
 
 
-def _sorted(request: RangeRequest, revisions: list[int], records: list[bytes]) -> Parts:
-    """Encode the records of one message in the order of the request's sort target."""
-    order = [
-        sort_key(request.sort_target, b"", revision, record)
-        for revision, record in zip(revisions, records, strict=True)
-    ]
-    return kvs(request, [records[at] for at in sorted(range(len(records)), key=order.__getitem__)])
+def _sorted(reader: Reader, request: RangeRequest, reading: _Reading, target_bytes: int) -> Stream:
+    """Answer a range of several keys in the ascending order of its sort target."""
+    with reader.pins.at(whole_main(reading.bound), "a range"):
+        if not 0 < request.limit <= SORTED_KEYS_MAX:
+            count = yield from reader.count(request.key, _end_of(request), reading.bound)
+            if count > SORTED_KEYS_MAX:
+                why = f"RangeStream does not support custom sort orders for more than {SORTED_KEYS_MAX} keys"
+                raise EtcdError(UNIMPLEMENTED, why)
+        chosen = yield from choose(reader, request, reading.bound)
+    sent, limit = 0, FIRST_LIMIT
+    while True:
+        revisions = chosen.revisions.read(sent, sent + limit)
+        parts, taken = yield from reading.fill(revisions, len(revisions))
+        sent += taken
+        if sent == len(chosen.revisions):
+            break
+        size = sum(map(len, parts))
+        yield StreamMessage(0, parts, size)
+        limit = min(_next_limit(taken, size, target_bytes), SLICE_KEYS)
+    if chosen.more:
+        parts.append(MORE)
+    last = yield from reading.last_message(parts, chosen.total, None)
+    yield last
 
 
 class _Rows:
@@ -186,12 +202,11 @@ class _Rows:
         self.revisions += found[1]
         return bool(found[0])
 
-    def take(self, limit: int) -> tuple[bytes, list[int]]:
-        """Remove the first `limit` rows, and return their last key and their revision numbers."""
-        revisions = self.revisions[:limit]
-        last_key = self._keys[len(revisions) - 1] if revisions else b""
-        del self.revisions[:limit], self._keys[:limit]
-        return last_key, revisions
+    def take(self, count: int) -> bytes:
+        """Remove the first `count` rows, and return their last key."""
+        last_key = self._keys[count - 1] if count else b""
+        del self.revisions[:count], self._keys[:count]
+        return last_key
 
 
 def _few(reader: Reader, revisions: list[int]) -> int:

@@ -11,7 +11,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import product
-from operator import attrgetter
 from typing import Protocol
 
 from pyetcd.proto import errors
@@ -31,7 +30,7 @@ from tests.clusters.history import NEVER, Violation
 from tests.simulator.loads.modelled.calls import KV, Call, Look, difference, is_circumstantial, text
 from tests.simulator.loads.modelled.causes import Causes, Write
 from tests.simulator.loads.modelled.chronicle import Chronicle
-from tests.simulator.loads.modelled.store import SORTED_BY, Execution, Given, Request, Response
+from tests.simulator.loads.modelled.store import Execution, Given, Request, Response
 from tests.simulator.loads.modelled.validity import is_read_only, may_be_stale, validate, validate_streamed
 from tests.simulator.world.client import CallFailed, may_have_happened
 from tests.simulator.world.machine import Machine
@@ -167,9 +166,6 @@ class Judge:
         has_changed = _tells_a_change(response)
         if True not in asked.verdicts(revision - has_changed, has_changed):
             raise Violation(f"{asked} and served it at {revision}, without the rights for it")
-        if asked.is_streamed:
-            request = RangeRequest.FromString(request.SerializeToString())
-            request.sort_target = RangeRequest.KEY
         given = Given(asked.call.before.compact_revision, partial(self._may_exist, asked))
         execution = Execution(self.store, revision - has_changed, given)
         try:
@@ -243,16 +239,11 @@ def _tells_a_change(response: Response) -> bool:
 
 
 def _joined(call: Call, request: RangeRequest, parts: list[RangeResponse]) -> RangeResponse:
-    """Only the last message has more than keys. A sort target orders each message by itself."""
+    """Only the last message has more than keys."""
     whole = RangeResponse()
     for at, part in enumerate(parts, 1):
         kvs = list(part.kvs)
-        is_by_hidden_value = request.keys_only and request.sort_target == RangeRequest.VALUE
-        in_order = is_by_hidden_value or kvs == sorted(
-            kvs, key=attrgetter(SORTED_BY[request.sort_target], "key")
-        )
-        if not in_order or (at < len(parts) and (not kvs or part != RangeResponse(kvs=kvs))):
+        if at < len(parts) and (not kvs or part != RangeResponse(kvs=kvs)):
             raise Violation(f"{call} was asked to stream {text(request)}; message {at} is {text(part)}")
-        part.kvs.sort(key=attrgetter("key"))
         whole.MergeFrom(part)
     return whole

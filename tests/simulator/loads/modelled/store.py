@@ -215,8 +215,6 @@ class Execution:
         limit = request.limit if request.limit > 0 else len(kvs)
         if has_filters(request):
             kvs = [kv for kv in kvs if _passes(request, kv)]
-        elif request.sort_order == RangeRequest.NONE:
-            kvs = kvs[: limit + 1]  # etcd reads no more than these, whatever it then sorts them by
         is_descending = request.sort_order == RangeRequest.DESCEND
         kvs.sort(key=operator.attrgetter(SORTED_BY[request.sort_target]), reverse=is_descending)
         response.more = len(kvs) > limit
