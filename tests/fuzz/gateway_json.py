@@ -31,7 +31,7 @@ BODIES = {
         "sortTarget": 2,
     },
     "/v3/kv/txn": {
-        "compare": [{"key": "aw==", "result": "EQUAL", "target": 3, "version": 0}],
+        "compare": [{"key": "aw==", "result": "EQUAL", "target": 1, "version": 0}],
         "success": [{"request_put": {}}, {"request_txn": {"failure": [{"request_range": None}]}}],
     },
     "/v3/watch": {"create_request": {"key": "aw==", "filters": ["NOPUT", 1], "start_revision": "-5"}},

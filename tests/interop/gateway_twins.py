@@ -74,10 +74,16 @@ class GatewayTwins:
         self.ours = ours
         self._renewed: dict[int, tuple[float, float]] = {}  # the times around a lease's last grant or renewal
 
-    def same(self, asked: Asked) -> Told:
-        """Send the request to both, compare, and return pyetcd's response."""
+    def same(self, asked: Asked, *, may_lose_a_condition: bool = False) -> Told:
+        """Send the request to both, compare, and return pyetcd's response.
+
+        If it `may_lose_a_condition` and pyetcd refuses it for that, Go etcd, which would write, is not asked.
+        """
         began = time.monotonic()
-        theirs, ours = ask(self.go, asked), ask(self.ours, asked)
+        ours = ask(self.ours, asked)
+        if may_lose_a_condition and ours.status == 400 and b"a condition would be lost" in ours.body:
+            return ours
+        theirs = ask(self.go, asked)
         span = began, time.monotonic()
         is_same = ours == theirs or self._timeless(ours, *span) == self._timeless(theirs, *span)
         assert is_same, f"{asked}\n ours: {ours}\nGo's: {theirs}"

@@ -13,6 +13,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
+    Compare,
     DeleteRangeRequest,
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -104,6 +105,8 @@ class RandomRequests:
                 set_oneofs.add(oneof.name)
             name = field.name if chance.random() < 0.7 else field.json_name
             found[name] = self._value(field, depth)
+            if oneof is not None and descriptor is Compare.DESCRIPTOR and chance.random() < 0.9:
+                found["target"] = field.name.removesuffix("_revision").upper()  # pyetcd refuses any other
         if path == "/v3/lease/grant":
             found["ID"] = chance.randint(1, 9)  # otherwise each server would choose its own
             found["TTL"] = chance.choice([100_000, "200000", "x", 1 << 40])  # none may end meanwhile

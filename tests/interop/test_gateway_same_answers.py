@@ -284,7 +284,7 @@ def test_recorded_requests_get_the_same_answers(twins: GatewayTwins, requests: l
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_requests_get_the_same_answers(twins: GatewayTwins, seed: int) -> None:
     requests = RandomRequests(seed)
-    statuses = {twins.same(requests.next()).status for _ in range(REQUESTS)}
+    statuses = {twins.same(requests.next(), may_lose_a_condition=True).status for _ in range(REQUESTS)}
     assert {200, 400} <= statuses, "both good and bad requests were tried"
 
 
@@ -310,4 +310,4 @@ def test_random_texts_are_read_alike_by_every_path(twins: GatewayTwins) -> None:
     paths = ("/v3/kv/range", "/v3/kv/txn", "/v3/lease/timetolive", "/v3/maintenance/hashkv")
     for _ in range(200):
         asked = requests.next()
-        twins.same(Asked(chance.choice(paths), asked.body))
+        twins.same(Asked(chance.choice(paths), asked.body), may_lose_a_condition=True)

@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.kv_pb2 import KeyValue
-from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, RangeResponse, TxnRequest, WatchResponse
+from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RangeRequest, RangeResponse, TxnRequest, WatchResponse
 from pyetcd.server.api.gateway import decode
 from pyetcd.server.api.gateway.encode import json_of
 from pyetcd.server.api.gateway.fields import table_of
@@ -73,6 +73,8 @@ def random_message(kind: type[Message], chance: random.Random, depth: int = 0) -
             getattr(message, field.name).extend(values)
         else:
             setattr(message, field.name, values[0])
+    if isinstance(message, Compare) and (operand := message.WhichOneof("target_union")):
+        message.target = Compare.CompareTarget.Value(operand.removesuffix("_revision").upper())
     return message
 
 
@@ -164,6 +166,53 @@ def test_json_that_violates_the_schema_gets_the_error_of_protojson(text: str, re
     with pytest.raises(UnfitValue) as refused:
         read(RangeRequest, text)
     assert str(refused.value) == reason
+
+
+KEY = {"key": "aw=="}
+IS_MINE = {**KEY, "target": "VALUE", "value": "bQ=="}
+
+
+@pytest.mark.parametrize(
+    ("transaction", "reason"),
+    [
+        ({"compare": [{**IS_MINE, "target": "value"}]}, 'the target "value" is none of VERSION, CREATE, MOD'),
+        ({"compare": [{**KEY, "target": "MODIFY", "mod_revision": 5}]}, 'the target "MODIFY" is none of'),
+        ({"compare": [{**KEY, "target": 5}]}, "the target 5 is none of"),
+        ({"compare": [{**IS_MINE, "result": "NOTEQUAL"}]}, 'the result "NOTEQUAL" is none of EQUAL, GREATER'),
+        ({"compare": [{**IS_MINE, "result": -1}]}, "the result -1 is none of"),
+        ({"compare": [{**KEY, "value": "bQ=="}]}, "value needs the target VALUE"),
+        ({"compare": [{**KEY, "value": ""}]}, "value needs the target VALUE"),
+        ({"compare": [{**KEY, "lease": 0}]}, "lease needs the target LEASE"),
+        ({"compare": [{**KEY, "target": "CREATE", "modRevision": "5"}]}, "mod_revision needs the target MOD"),
+        ({"compare": [{**KEY, "target": "MOD", "revision": 5}]}, 'unknown field "revision" in place of one'),
+        ({"compare": [{**IS_MINE, "Result": 3}]}, 'unknown field "Result"; a comparison has key'),
+        ({"compare": [{**IS_MINE, "rangeend": "eg=="}]}, 'unknown field "rangeend"'),
+        ({"compare": [{**IS_MINE, "op": "NOT_EQUAL"}]}, 'unknown field "op"'),
+        ({"compares": [IS_MINE]}, 'unknown field "compares"; comparisons belong in the compare'),
+        ({"if": IS_MINE}, 'unknown field "if"'),
+        ({"success": [{"compare": [IS_MINE], "request_put": KEY}]}, 'unknown field "compare"'),
+    ],
+)
+def test_a_transaction_that_would_lose_a_condition_is_refused(transaction: object, reason: str) -> None:
+    for whole in (transaction, {"failure": [{"request_txn": transaction}]}):
+        with pytest.raises(UnfitValue, match=f"a condition would be lost: {reason}"):
+            read(TxnRequest, json.dumps(whole))
+
+
+@pytest.mark.parametrize(
+    "transaction",
+    [
+        {"compare": [KEY, {**KEY, "target": "CREATE"}, {**KEY, "create_revision": "0"}]},
+        {"compare": [{**KEY, "target": "MOD", "result": "GREATER", "version": 0}]},
+        {"compare": [{**KEY, "target": 1, "result": None, "TargetUnion": None}]},
+        {"compare": [{**IS_MINE, "comment": "my key"}], "trace": {"id": 7}, "compares": [], "tags": ["key"]},
+        {"success": [{"request_put": {**KEY, "note": KEY}}, {"Request": {"RequestPut": KEY}}]},
+    ],
+)
+def test_what_changes_no_condition_is_skipped_in_a_transaction(transaction: object) -> None:
+    text = json.dumps(transaction)
+    due = json_format.Parse(text, TxnRequest(), ignore_unknown_fields=True)
+    assert TxnRequest.FromString(read(TxnRequest, text)) == due
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ generators that yield between slices.
 | module | purpose |
 | --- | --- |
 | `paths` | maps paths to RPCs |
+| `conditions` | finds the mistakes in a transaction that would lose one of its conditions |
 | `fields` | describes messages as tables, built from the descriptors |
 | `json_values` | finds the end of a JSON value, with the errors of Go's encoding/json |
 | `json_tokens` | splits a value into tokens, as protojson does |

@@ -1,8 +1,9 @@
 """Converts JSON to the bytes of a message, with the rules and errors of Go's protojson.
 
-A field may use its declared name or its JSON name. Unknown fields are skipped. 64-bit integers may be numbers
-or strings, enums names or numbers, and bytes in either base64 alphabet, padded or not. The output is what Go
-would marshal: fields in ascending order, zero values left out.
+A field may use its declared name or its JSON name. 64-bit integers may be numbers or strings, enums names or
+numbers, and bytes in either base64 alphabet, padded or not. The output is what Go would marshal: fields in
+ascending order, zero values left out. Unknown fields and names of enums are skipped, unless a transaction
+would lose one of its `conditions` by that.
 
 The decoder does not recurse, because transactions may nest as deep as encoding/json allows. It yields after
 about `SLICE` tokens.
@@ -15,6 +16,7 @@ from collections.abc import Generator
 from typing import Final
 
 from pyetcd.proto.splice import varint
+from pyetcd.server.api.gateway import conditions
 from pyetcd.server.api.gateway import json_tokens as tokens_of
 from pyetcd.server.api.gateway.fields import BOOL, ENUM, INT, MESSAGE, RAW, STRING, UINT, Field, Table
 from pyetcd.server.api.gateway.json_tokens import PROTO, JsonReader, UnfitValue
@@ -50,7 +52,7 @@ class _Run:
 class _Open:
     """A message being read."""
 
-    __slots__ = ("fields", "in_list", "oneofs", "seen", "table", "within")
+    __slots__ = ("fields", "in_list", "oneofs", "seen", "table", "unknown", "within")
 
     def __init__(self, table: Table, within: Field | None, in_list: bool) -> None:
         self.table = table
@@ -59,6 +61,7 @@ class _Open:
         self.fields: dict[int, bytes | _Run] = {}  # encoded, by number
         self.seen: set[int] = set()
         self.oneofs: set[str] = set()
+        self.unknown = ""  # the name of a field that was skipped, and was not null
 
     def encoded(self) -> bytes:
         fields = (self.fields[number] for number in sorted(self.fields))
@@ -97,6 +100,8 @@ def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
             if not stack:
                 return opened.encoded()
             body = opened.encoded()
+            if opened.table.name == conditions.COMPARE:
+                _refuse_if(tokens, tokens.start, conditions.of_comparison(body, opened.unknown))
             within = opened.within
             assert within is not None, "only the outermost is within nothing"
             stack[-1].add(within, within.tag + varint(len(body)) + body)
@@ -108,7 +113,7 @@ def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
         name = tokens.string()
         field = opened.table.by_name.get(name)
         if field is None:
-            yield from _pass_over(tokens)
+            yield from _unknown_field(tokens, opened, name)
             continue
         if field.number in opened.seen:
             raise tokens.error(tokens.start, f"duplicate field {tokens.raw}")
@@ -136,6 +141,8 @@ def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
             _open(tokens, stack, field, False)
         else:
             encoded = _scalar(tokens, field, omits_zero=not field.has_presence)
+            if field.kind == ENUM and opened.table.name == conditions.COMPARE:
+                _check_known(tokens, field)
             if encoded is not None:
                 opened.add(field, field.tag + encoded)
 
@@ -181,21 +188,51 @@ def _scalars(tokens: JsonReader, opened: _Open, field: Field) -> Generator[None]
         opened.fields[field.number] = values
 
 
-def _pass_over(tokens: JsonReader) -> Generator[None]:
-    """Skip the value of an unknown field."""
-    depth = steps = 0
+def _refuse_if(tokens: JsonReader, at: int, mistake: str) -> None:
+    if mistake:
+        raise tokens.error(at, conditions.REFUSAL + mistake)
+
+
+def _check_known(tokens: JsonReader, field: Field) -> None:
+    """Refuse a comparison whose result or target is a name or a number that the enum lacks."""
+    if tokens.kind == tokens_of.STRING:
+        is_known = tokens.string() in field.numbers
+    else:
+        is_known = integer(tokens.raw, 32, signed=True) in field.names
+    if not is_known:
+        words = ", ".join(field.numbers)
+        _refuse_if(tokens, tokens.start, f"the {field.json_name} {tokens.raw} is none of {words}")
+
+
+def _unknown_field(tokens: JsonReader, opened: _Open, name: str) -> Generator[None]:
+    """Skip a field whose name has been read, or refuse it."""
+    named, shown = tokens.start, tokens.raw
+    names_a_key = yield from _pass_over(tokens)
+    if tokens.kind != tokens_of.NULL:
+        opened.unknown = shown
+        text = tokens.string() if tokens.kind == tokens_of.STRING else ""
+        mistake = conditions.of_unknown_field(opened.table.name, name, text, names_a_key=names_a_key)
+        _refuse_if(tokens, named, mistake and f"unknown field {shown}; {mistake}")
+
+
+def _pass_over(tokens: JsonReader) -> Generator[None, None, bool]:
+    """Skip a value. Return whether it is an object with the word `key`, or a list that has such an object."""
+    depth = objects = steps = 0
+    names_a_key = False
     while True:
         kind = tokens.next()
         if kind == tokens_of.STRING:
             if tokens.is_unfinished:
                 yield from tokens.finish()
-            tokens.string()
+            names_a_key |= tokens.string() in ("key", "Key") and objects == 1
         elif kind in (tokens_of.OPEN_OBJECT, tokens_of.OPEN_LIST):
             depth += 1
+            objects += kind == tokens_of.OPEN_OBJECT
         elif kind in (tokens_of.CLOSE_OBJECT, tokens_of.CLOSE_LIST):
             depth -= 1
+            objects -= kind == tokens_of.CLOSE_OBJECT
         if not depth:
-            return
+            return names_a_key
         steps += 1
         if steps >= SLICE:
             steps = 0

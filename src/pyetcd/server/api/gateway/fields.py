@@ -84,9 +84,10 @@ class Field:
 class Table:
     """The fields of one message, indexed by position, by name (JSON or declared) and by number."""
 
-    __slots__ = ("by_index", "by_name", "by_number")
+    __slots__ = ("by_index", "by_name", "by_number", "name")
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
+        self.name = name
         self.by_index: list[Field] = []
         self.by_name: dict[str, Field] = {}
         self.by_number: dict[int, Field] = {}
@@ -97,7 +98,7 @@ def table_of(descriptor: Descriptor, known: dict[str, Table]) -> Table:
     table = known.get(descriptor.full_name)
     if table is not None:
         return table
-    table = known[descriptor.full_name] = Table()
+    table = known[descriptor.full_name] = Table(descriptor.full_name)
     fields = table.by_index
     fields += [Field(each, known) for each in descriptor.fields]
     for each, field in zip(descriptor.fields, fields, strict=True):
