@@ -74,7 +74,15 @@ def main(expected: str) -> None:
         assert status[0]["Status"]["version"] == SERVER_VERSION
     database = "first/member/snap/db"
     run("etcdutl", "check", "--data-dir=first")
-    run("etcdutl", "snapshot", "restore", database, "--data-dir=second", "--skip-hash-check")
+    run(
+        "etcdutl",
+        "snapshot",
+        "restore",
+        database,
+        "--data-dir=second",
+        "--skip-hash-check",
+        "--bump-revision=0",
+    )
     assert run("etcdutl", "hashkv", database) == run("etcdutl", "hashkv", "second/member/snap/db")
     print(f"  installed, {found}: serves, saves and restores", flush=True)
 

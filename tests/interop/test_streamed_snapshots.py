@@ -97,7 +97,7 @@ def test_a_snapshot_saved_under_load_restores_to_what_was_there(
         place = tmp_path / kind
         place.mkdir()
         restored = subprocess.run(
-            [ETCDUTL, "snapshot", "restore", str(saved), f"--data-dir={place / 'data'}"],
+            [ETCDUTL, "snapshot", "restore", str(saved), f"--data-dir={place / 'data'}", "--bump-revision=0"],
             capture_output=True,
             text=True,
             timeout=60,

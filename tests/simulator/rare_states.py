@@ -100,7 +100,7 @@ class State(Enum):
 
 LOGGED = {
     b"may have lost entries": State.IN_DOUBT,
-    b"belongs to one with the same ID": State.INCARNATIONS_MEET,
+    b"belongs to one with the same token": State.INCARNATIONS_MEET,
     b"'s data differs": State.DATA_DIFFERS,
     b"is corrupt at offset": State.DAMAGE_REFUSED,
     b"not a bbolt database": State.DAMAGE_REFUSED,

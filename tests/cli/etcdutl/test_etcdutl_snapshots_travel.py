@@ -85,7 +85,7 @@ def test_a_snapshot_serves_elsewhere_with_the_same_hash(
     ports = free_port(), free_port()
     url = f"http://127.0.0.1:{ports[1]}"
     line = (
-        *("snapshot", "restore", str(snapshot.path), "--data-dir=data"),
+        *("snapshot", "restore", str(snapshot.path), "--data-dir=data", "--bump-revision=0"),
         *(f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"),
     )
     if restored == "ours":

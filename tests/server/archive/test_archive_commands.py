@@ -23,7 +23,7 @@ from pyetcd.server.archive.layout import Origin
 from pyetcd.server.archive.objects import open_objects
 from pyetcd.server.archive.raising import raise_for
 from pyetcd.server.archive.replay import read_range
-from pyetcd.store.cluster.incarnation import FOUNDED, Incarnation
+from pyetcd.store.cluster.incarnation import FOUNDED, Incarnation, raised_id
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.programs import GO, OURS
 from tests.interop.servers import Etcd
@@ -275,10 +275,13 @@ def test_a_late_member_may_name_the_bump_of_the_others(history: History, tmp_pat
     assert restored_revision(history.location, tmp_path / "b", *flags) == first
 
 
-def test_a_member_that_was_left_out_learns_the_revision_of_the_others(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_raised", [True, False], ids=["with a raised ID", "restored by 0.8.0"])
+def test_a_member_that_was_left_out_learns_the_revision_of_the_others(
+    tmp_path: Path, is_raised: bool
+) -> None:
     objects, state = open_objects(str(tmp_path)), Moment(entry=20, revision=5, unix_ms=0)
     amount = raise_for(objects, "", state, shared_id=2)
-    made = Made(objects, cluster_id=2)
+    made = Made(objects, cluster_id=raised_id(2, 5 + amount) if is_raised else 2)
     origin = Origin("f", 0, incarnation=Incarnation(FOUNDED + 5 + amount, 1))
     end = made.end._replace(revision=6 + amount)
     made.timeline.write_segment(made.timeline.header(1)._replace(number=2, origin=str(origin), end=end), [])

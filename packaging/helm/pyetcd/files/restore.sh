@@ -3,11 +3,6 @@ set -eu
 # Process 1 needs a trap to be stopped, and a command in the foreground would delay that trap.
 trap 'exit 143' TERM
 [ ! -e "$ETCD_DATA_DIR" ] || exit 0
-# No revision may appear twice. For an archive, etcdutl sees to that.
-case "$*" in
-    *" --bump-revision"*) ;;
-    /mnt/restore/*) set -- "$@" --bump-revision=1000000000 --mark-compacted ;;
-esac
 unfinished=$ETCD_DATA_DIR.restoring
 rm -rf "$unfinished"
 etcdutl snapshot restore "$@" --data-dir="$unfinished" --name="$ETCD_NAME" \

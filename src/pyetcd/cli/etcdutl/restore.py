@@ -1,9 +1,13 @@
 """`snapshot restore`: turns a database file into the data directory of a member of a new cluster.
 
-The result matches etcd's restore, IDs included. The log has one entry per member and a snapshot marker, and
-there is a `.snap` file. The database lists the new members instead of the old ones and counts those entries
-as applied. Keys, leases, users and alarms do not change. Nor does the former cluster's `confState`, which
-the first start replaces (`member/bootstrap/old_members.py`).
+The log has one entry per member and a snapshot marker, and there is a `.snap` file. The database lists the
+new members instead of the old ones and counts those entries as applied. Keys, leases, users and alarms do not
+change. Nor does the former cluster's `confState`, which the first start replaces
+(`member/bootstrap/old_members.py`).
+
+Without a bump, the result matches etcd's restore, IDs included. By default the revision is raised, so that
+no client sees one twice. Members with different revisions must not meet, so that changes the ID of a cluster
+of several members (`store/cluster/incarnation.py`).
 
 The order of steps keeps a server from starting on a half-restored directory. First the database is copied and
 changed in one commit, then the `.snap` file is written, and the log comes last. pyetcd refuses a database
@@ -33,6 +37,7 @@ from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.raft_pb2 import ConfChange, ConfState, EntryType
 from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM, metadata
 from pyetcd.store.cluster.datadir import SEEN_CLUSTER, DataDir, note
+from pyetcd.store.cluster.incarnation import raised_id
 from pyetcd.store.cluster.membership import MEMBERS, REMOVED, Membership
 from pyetcd.store.cluster.v2store import membership_json
 from pyetcd.store.storage import schema
@@ -50,6 +55,7 @@ if TYPE_CHECKING:
 HASH_BYTES: Final = 32
 SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
+DEFAULT_BUMP: Final = 1_000_000_000  # more revisions than a cluster makes in a week at 1,500 writes a second
 
 _log = logs.get("etcdutl")
 
@@ -87,11 +93,11 @@ class Wanted:
 def restore(call: Invocation) -> None:
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "snapshot restore requires exactly one argument")
-    bump, names_archive = call.number("bump-revision"), _names_archive(call)
-    is_raised = bump > 0 or (names_archive and not call.flags["bump-revision"].changed)
-    is_mark_implied = names_archive and not call.flags["mark-compacted"].changed
-    if not is_mark_implied and is_raised != call.on("mark-compacted"):
-        raise Exit(BAD_ARGS, "--mark-compacted required if --revision-bump > 0")
+    names_archive, is_given = _names_archive(call), call.flags["bump-revision"].changed
+    bump = call.number("bump-revision") if is_given else DEFAULT_BUMP
+    if call.flags["mark-compacted"].changed and call.on("mark-compacted") != (bump > 0):
+        hint = "" if is_given else "; to keep the revision, add --bump-revision 0"
+        raise Exit(BAD_ARGS, "--mark-compacted required if --revision-bump > 0" + hint)
     data_dir = call.text("data-dir") or call.text("name") + ".etcd"
     wanted = Wanted(
         call.args[0],
@@ -206,6 +212,12 @@ class Restoration:
             note(files, DataDir(wanted.data_dir).restored_from, rebuilt.timeline)
         self._write_log()
         _log.info("restored snapshot", wanted.fields())
+        if wanted.bump and not rebuilt:
+            _log.info(
+                "the revision was raised and the history dropped, so that watchers list again. "
+                "If clients have used an earlier restore of this file, it needs a larger --bump-revision",
+                {"bump-amount": wanted.bump},
+            )
 
     def _is_empty(self, directory: str) -> bool:
         """Whether it holds no more than a newly mounted volume does, beside what the autopilot has left."""
@@ -324,11 +336,10 @@ class Restoration:
                 backend.create_bucket(bucket)
                 for key, _ in backend.scan(bucket, b""):
                     backend.delete(bucket, key)
-            if rebuilt and rebuilt.bump:
-                bump_revision(backend, rebuilt.revision, rebuilt.bump)
-            elif self._wanted.bump:
-                latest = schema.parse_revision_key(backend.last_key)[0] if backend.last_key else 0
-                bump_revision(backend, latest, self._wanted.bump)
+            if rebuilt:
+                self._raise(backend, rebuilt.revision, rebuilt.bump)
+            else:
+                self._raise(backend, _latest_revision(backend), self._wanted.bump)
             membership = Membership(backend, 0, self._new.cluster.id)
             for data in self._new.cluster.entry_data():
                 membership.apply(ConfChange.FromString(data))
@@ -340,6 +351,20 @@ class Restoration:
             backend.discard()
             raise
         backend.discard()
+
+    def _raise(self, backend: Backend, latest: int, amount: int) -> None:
+        """Raise the `latest` revision by `amount`, and give a cluster of several members the ID for that."""
+        if not amount:
+            _log.warn(
+                "keeping the revision and the history. Restart the clients that watch or cache, "
+                "because they can miss changes without an error"
+            )
+            return
+        bump_revision(backend, latest, amount)
+        cluster = self._new.cluster
+        if len(cluster.members) > 1:
+            cluster = cluster._replace(id=raised_id(cluster.id, latest + amount))
+            self._new = NewMember(cluster, self._new.member)
 
     # The log
 
@@ -360,6 +385,12 @@ class Restoration:
             wal.save_snapshot(last, BOOTSTRAP_TERM, conf_state)
         finally:
             wal.close()
+
+
+def _latest_revision(backend: Backend) -> int:
+    """Return the revision of the last record, or of a compaction that has removed later ones."""
+    keys = backend.last_key, backend.get(schema.META, schema.SCHEDULED_COMPACT)
+    return max((schema.parse_revision_key(key)[0] for key in keys if key), default=0)
 
 
 def bump_revision(backend: Backend, latest: int, amount: int) -> None:

@@ -147,9 +147,9 @@ def _snapshot() -> Command:
                     unsigned(
                         "bump-revision",
                         0,
-                        "by how much to raise the revision; for an archive, a billion or more by default",
+                        "by how much to raise the revision (default: a billion or more); 0 keeps the history",
                     ),
-                    switch("mark-compacted", "mark the raised revision as compacted; with --bump-revision"),
+                    switch("mark-compacted", "mark the raised revision as compacted, as any raise does"),
                     number("to-revision", "restore this revision from the archive in <filename>"),
                     text("to-time", "", "restore this time from the archive, as '14:05 UTC' or 'latest'"),
                     *_archive_flags(),

@@ -226,11 +226,10 @@ class IncarnationGuard:
 
     def refusal(self, request: HttpRequest) -> Response | None:
         """Return the response that refuses a request, or None if it may be served."""
-        cluster = self._opened.cluster
         headers = request.headers
         peer = self._peer_state(headers)
         theirs = peer.incarnation
-        if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
+        if self._is_stranger(parse_id(header(headers, CLUSTER_ID.lower())), theirs):
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
         if not sender:  # only raft's requests name one
@@ -244,6 +243,14 @@ class IncarnationGuard:
         if amnesia.is_unknown and is_listed and theirs.is_restored and theirs == self.incarnation:
             amnesia.on_peer_answer(has_served=False)  # this member may be unable to dial it and ask
         return None
+
+    def _is_stranger(self, cluster_id: int | None, theirs: Incarnation) -> bool:
+        """Return whether a peer has another cluster ID, for another reason than a restore's raise."""
+        own, own_id = self.incarnation, self._opened.cluster.cluster_id
+        if cluster_id is None or cluster_id == own_id:
+            return False
+        is_related = own.flagged_ids(own_id) & theirs.flagged_ids(cluster_id)
+        return not (is_related and own.conflicts_with(theirs))
 
     def _peer_state(self, headers: Headers) -> PeerState:
         incarnation = parse_incarnation(header(headers, INCARNATION.lower()))

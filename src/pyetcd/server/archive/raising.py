@@ -19,7 +19,7 @@ from pyetcd.server.archive.errors import ArchiveError, Unreadable
 from pyetcd.server.archive.layout import Origin, Timeline, segment_numbers, time_in, timelines
 from pyetcd.server.archive.objects import Objects
 from pyetcd.server.archive.tips import Tip, tip_among
-from pyetcd.store.cluster.incarnation import FOUNDED
+from pyetcd.store.cluster.incarnation import FOUNDED, raised_id
 
 STEP: Final = 1_000_000_000  # far more revisions than a cluster makes without archiving them
 
@@ -27,15 +27,16 @@ STEP: Final = 1_000_000_000  # far more revisions than a cluster makes without a
 def raise_for(objects: Objects, source: str, restored: Moment, *, shared_id: int) -> int:
     """Return the amount to add to the revision of a state that was restored from the timeline `source`.
 
-    `shared_id` is the new cluster's ID if it has several members. Raise ArchiveError if that cluster has
-    already run from this state. A late member needs the same revision, and a second restore a higher one.
+    `shared_id` is the ID that the flags of several members give. Raise ArchiveError if that cluster
+    has already run from this state. A late member needs the same revision, and a second restore a higher one.
     """
     start = restored.revision + restored.entry
     highest = start
     for tip in _tips(objects, source, restored.unix_ms):
         highest = max(highest, tip.segment.end.revision)
         began = Origin.parse(tip.segment.origin).incarnation.origin - FOUNDED
-        if tip.timeline.cluster_id == shared_id and began > start and (began - start) % STEP == 0:
+        is_shared = shared_id and tip.timeline.cluster_id in (shared_id, raised_id(shared_id, began))
+        if is_shared and began > start and (began - start) % STEP == 0:
             raise ArchiveError(
                 f"this cluster was restored to this state before, and has run as {tip.timeline.name}; "
                 "to restore all members again, choose a new --initial-cluster-token; to restore one that was "

@@ -10,6 +10,9 @@ them for one cluster and mix their data. Each of them is an *incarnation*, which
 Members of one incarnation can only find the same numbers, so different ones prove a conflict. A number that
 is unknown, as in a directory that Go etcd has begun, is 0 and conflicts with nothing. Once no member of
 such a cluster runs Go etcd or an earlier version, all take the origin `ADOPTED`, which has no founding hash.
+
+Go members compare only the cluster's ID. So a restore of several members that raises the revision also
+changes that ID (`raised_id`). Such a cluster is still an incarnation of the one that its flags describe.
 """
 
 from __future__ import annotations
@@ -54,11 +57,20 @@ class Incarnation(NamedTuple):
     def conflicts_with(self, other: Incarnation) -> bool:
         return any(ours and theirs and ours != theirs for ours, theirs in zip(self, other, strict=True))
 
+    def flagged_ids(self, cluster_id: int) -> set[int]:
+        """Return the IDs that the flags of this incarnation may have given, if it runs with `cluster_id`."""
+        return {cluster_id, raised_id(cluster_id, self.origin - FOUNDED if self.is_restored else 0)}
+
     def founded_by(self, entry_data: bytes) -> Incarnation:
         return self._replace(founding_hash=int.from_bytes(hashlib.sha256(entry_data).digest()[:8], "big"))
 
 
 UNKNOWN: Final = Incarnation()
+
+
+def raised_id(cluster_id: int, revision: int) -> int:
+    """Return the ID of a cluster whose restore has raised it to `revision`. A second call undoes that."""
+    return cluster_id ^ revision
 
 
 def parse_incarnation(text: str) -> Incarnation:

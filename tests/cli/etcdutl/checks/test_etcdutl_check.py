@@ -30,7 +30,8 @@ def fresh(made: Made, tmp_path_factory: pytest.TempPathFactory) -> Path:
     from pyetcd.cli.etcdutl import main
 
     path = tmp_path_factory.mktemp("fresh") / "data"
-    assert main(["etcdutl", "snapshot", "restore", str(made.path), f"--data-dir={path}"]) == 0
+    flags = f"--data-dir={path}", "--bump-revision=0"
+    assert main(["etcdutl", "snapshot", "restore", str(made.path), *flags]) == 0
     return path
 
 

@@ -64,8 +64,8 @@ DIFFERED = (
     b"head: SUM\n"
 )
 CONFLICT = (
-    "this member's cluster was founded empty (1-a), but member 2b belongs to one with the same ID that was "
-    "founded empty (1-b)"
+    "this member's cluster was founded empty (1-a), but member 2b belongs to one with the same token that "
+    "was founded empty (1-b)"
 )
 GAVE_WAY = (
     f"this member has taken no write, and gives way to one that has data: {CONFLICT}. If the members with "

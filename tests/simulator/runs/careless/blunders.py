@@ -100,7 +100,7 @@ class Blunders:
             if (
                 site is self._victim
                 and any(each.id == site.data_id for each in self._home.roster)
-                and home.cluster_id == self._home.cluster_id
+                and self._estate.flagged_id(home) == self._estate.flagged_id(self._home)
             ):
                 otherwise = f"a restored member does not end beside its former cluster: {site.name}"
                 await self._estate.expect(CONFLICT_SECONDS, lambda: not self._victim.is_up, otherwise)
@@ -205,7 +205,7 @@ class Blunders:
             PATIENCE_SECONDS, lambda: all(each.serves for each in wiped), "they found nothing"
         )
         await self._pause(0.1, 10)
-        if cluster_id_of(home.wanted, home.token) == home.cluster_id:  # or they are strangers, as in etcd
+        if cluster_id_of(home.wanted, home.token) == estate.flagged_id(home):  # or they are strangers
             # A second force is refused while the peers have a leader, and says to start without the flag.
             owner = read_identity(OsFiles(), survivor.place)
             if self._maybe(0.4) and not (owner and owner.was_forced):

@@ -27,6 +27,7 @@ class Estate:
             Site(world, self.network, f"10.0.0.{at}", root / f"machine-{at}") for at in range(1, SITES + 1)
         ]
         self.incarnations: list[Incarnation] = []
+        self.raised_from: dict[int, int] = {}  # the cluster IDs that flags give, by those that restores made
         self.is_idle = False  # clients only read
         self._awaiting: list[asyncio.Future[Site]] = []
 
@@ -34,6 +35,10 @@ class Estate:
         number = 1 + sum(each.name == name for each in self.incarnations)
         self.incarnations.append(Incarnation(name, number, token, id, origin, list(wanted)))
         return self.incarnations[-1]
+
+    def flagged_id(self, home: Incarnation) -> int:
+        """Return the cluster ID that it would have if no restore had raised its revision."""
+        return self.raised_from.get(home.cluster_id, home.cluster_id)
 
     def spares(self) -> list[Site]:
         return [each for each in self.sites if each.home is None]

@@ -108,7 +108,9 @@ class Rules:
                 peer.is_sound_in(home) and peer.member is not None and not (peer.is_closing or peer.is_ending)
             )
             is_heard &= not (site.cuts or peer.cuts) and max(site.cut_at, peer.cut_at, peer.opened_at) < since
-            if is_heard and (cluster_id == home.cluster_id or (site.is_piloted and peer.is_piloted)):
+            if is_heard and (
+                cluster_id == self._estate.flagged_id(home) or (site.is_piloted and peer.is_piloted)
+            ):
                 self._break(
                     f"an empty member founds beside a {home.origin} cluster: {site.name}, beside {peer.name}"
                 )

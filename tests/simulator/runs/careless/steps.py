@@ -20,7 +20,9 @@ from pyetcd.proto.rpc_pb2 import (
     SnapshotRequest,
     SnapshotResponse,
 )
+from pyetcd.store.cluster.bootstrap import read_metadata
 from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.wal import LogEntry, read_only
 from tests.simulator.runs.careless.estate import Estate
 from tests.simulator.runs.careless.sites import Data, Incarnation, Site, cluster_id_of, initial_cluster
 from tests.simulator.world.client import CallFailed, Stream, unary
@@ -187,6 +189,11 @@ class Steps:
         file.write_bytes(backup.content)
         new = new_member(site.name, site.peer_url, initial_cluster(home.wanted), home.token)
         Restoration(OsFiles(), Wanted(str(file), place.path, place.wal, False, 0, bump), new).run()
+        if bump:
+            _, raised = read_metadata(read_only(OsFiles(), place.wal, entry=LogEntry).metadata)
+            if raised == new.cluster.id or home.cluster_id not in (raised, new.cluster.id):
+                raise self._estate.violation(f"a restore with a bump gives the cluster ID {raised:x}")
+            home.cluster_id, self._estate.raised_from[raised] = raised, new.cluster.id
         for path in [*Path(place.member).iterdir(), Path(place.database + ".sum")] if by_go else ():
             if path.is_file():
                 path.unlink()

@@ -84,7 +84,7 @@ class Conflicts:
         """Act on the request of another incarnation's member, and return the response."""
         conflict = (
             f"this member's cluster was {own.incarnation.description}, but member {sender:x} belongs to one "
-            f"with the same ID that was {peer.incarnation.description}"
+            f"with the same token that was {peer.incarnation.description}"
         )
         match who_yields(stake, other_has_data=peer.has_data, is_outvoted=self._is_outvoted(own, peer)):
             case Verdict.REMOVE_OTHER:
