@@ -11,6 +11,7 @@ from pyetcd.server.archive.batches import AppliedEntries, Moment, batch_of
 from pyetcd.server.archive.catalog import read_catalogs
 from pyetcd.server.archive.layout import Origin, SegmentHeader, Timeline, part_names, timeline_name
 from pyetcd.server.archive.objects import Objects, open_objects
+from pyetcd.store.cluster.incarnation import UNKNOWN, Incarnation
 
 DAY = 86400
 
@@ -34,13 +35,14 @@ class Made:
         unix: float = 1000.0,
         retention_seconds: float = 7 * DAY,
         restored_from: str = "",
+        incarnation: Incarnation = UNKNOWN,
     ) -> None:
         [kept] = read_catalogs(open_objects(str(Path(__file__).parent / "format1" / "plain")))
         self.name = timeline_name(cluster_id, serial)
         self.timeline = Timeline(objects, self.name)
         self.end = kept.bases[0].moment._replace(unix_ms=int(unix * 1000))
         self.number, self.run = 0, 1
-        self._origin = str(Origin("f", self.end.unix_ms, restored_from))
+        self._origin = str(Origin("f", self.end.unix_ms, restored_from, incarnation=incarnation))
         self._base = kept.bases[0]._replace(origin=self._origin, retention_seconds=retention_seconds)
         [self._database] = kept.timeline.database(kept.bases[0])
         self.segment(seconds=0)

@@ -11,10 +11,11 @@ from pyetcd.server.archive.catalog import find, read_catalogs
 from pyetcd.server.archive.errors import ArchiveError, Unreadable
 from pyetcd.server.archive.expiry import Obstacles, expire_cluster, expired
 from pyetcd.server.archive.layout import timelines
-from pyetcd.server.archive.lineage import holder_of
+from pyetcd.server.archive.lineage import clusters, holder_of
 from pyetcd.server.archive.objects import Objects, open_objects
 from pyetcd.server.archive.replay import read_range
 from pyetcd.server.archive.tips import check_key
+from pyetcd.store.cluster.incarnation import FOUNDED, Incarnation, raised_id
 from tests.server.archive.archive_tools import tool
 from tests.server.archive.made_timelines import DAY, Made, put
 
@@ -69,6 +70,15 @@ def test_a_timeline_is_retired_through_a_second_restore_but_not_by_a_jumping_clo
     assert names(objects, OLD)
     expire_as(live(third, 2), objects, 7)
     assert [each.timeline.name for each in read_catalogs(objects)] == [second.name, third.name]
+
+
+def test_restores_of_snapshots_that_raise_the_cluster_id_retire_only_their_own(objects: Objects) -> None:
+    flagged, stranger = 0xCDF818194E3A8C32, Made(objects, 0xEF37AD9DC622A7C4)
+    Made(objects, flagged)
+    for day, revision in ((1, 1_000_000_005), (2, 2_000_000_005)):
+        origin = Incarnation(FOUNDED + revision)
+        last = Made(objects, raised_id(flagged, revision), unix=day * DAY, incarnation=origin)
+    assert {each.timeline.name for each in clusters(read_catalogs(objects))} == {stranger.name, last.name}
 
 
 @pytest.mark.parametrize(

@@ -1,9 +1,10 @@
 """Works out which of the timelines in an archive belong to one cluster.
 
 A timeline *retires* an older one that it continues, provided that this had ended when it began. It continues
-the timelines with its cluster ID, and the one that its cluster was restored from. Timelines that were written
-at the same time belong to different clusters, such as a cluster and its test copy, whatever their IDs. Only
-one of them can be a predecessor, so a later timeline retires none of them but the one it was restored from.
+the timelines with its cluster ID, also if restores have raised that, and the one that its cluster was
+restored from. Timelines that were written at the same time belong to different clusters, such as a cluster
+and its test copy, whatever their IDs. Only one of them can be a predecessor, so a later timeline retires none
+of them but the one it was restored from.
 """
 
 from __future__ import annotations
@@ -40,7 +41,8 @@ def retired_by(
 def _continues(later: Timeline, origin: Origin, earlier: Timeline) -> bool:
     if earlier.cluster_id == later.cluster_id:
         return earlier.serial < later.serial
-    return earlier.name == origin.restored_from
+    is_raised = origin.incarnation.is_raised_from(earlier.cluster_id, later.cluster_id)
+    return is_raised or earlier.name == origin.restored_from
 
 
 def _ended_before(earlier: Catalog, later: Catalog) -> bool:

@@ -61,6 +61,11 @@ class Incarnation(NamedTuple):
         """Return the IDs that the flags of this incarnation may have given, if it runs with `cluster_id`."""
         return {cluster_id, raised_id(cluster_id, self.origin - FOUNDED if self.is_restored else 0)}
 
+    def is_raised_from(self, earlier_id: int, cluster_id: int) -> bool:
+        """Whether its flags give `earlier_id` too, without a raise or with one to a lower revision."""
+        revision = self.origin - FOUNDED
+        return self.is_restored and raised_id(cluster_id, revision) ^ earlier_id < revision
+
     def founded_by(self, entry_data: bytes) -> Incarnation:
         return self._replace(founding_hash=int.from_bytes(hashlib.sha256(entry_data).digest()[:8], "big"))
 
