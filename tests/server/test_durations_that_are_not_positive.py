@@ -1,4 +1,4 @@
-"""A duration of zero or less neither stops a member nor keeps it busy."""
+"""A duration that switches something off neither stops a member nor keeps it busy."""
 
 from contextlib import closing
 from unittest.mock import Mock
@@ -9,7 +9,6 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.upkeep.chores import hash_checks
 from tests.interop.servers import Etcd
 from tests.native.wire_harness import ACK, PING, Raw, frame
-from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("flag", ["min_time", "interval", "timeout"])
@@ -30,13 +29,7 @@ def test_without_a_timeout_no_client_is_pinged(tmp_path):
         assert client.until(PING).flags == ACK
 
 
-def test_every_request_outlasts_a_negative_threshold(tmp_path):
-    with closing(Etcd(tmp_path, warning_unary_request_duration="-1s")) as server:
-        server.put(b"key", b"value")
-        until(lambda: '"request stats"' in server.printed.text())
-
-
-@pytest.mark.parametrize(("seconds", "compares"), [(1.0, True), (0.0, False), (-1.0, False)])
+@pytest.mark.parametrize(("seconds", "compares"), [(1.0, True), (0.0, False)])
 def test_hashes_are_compared_only_at_a_positive_interval(seconds, compares):
     config = ServerConfig(corrupt_check_time_seconds=seconds)
     checker = Mock()

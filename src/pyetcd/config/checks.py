@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import json
 import re
+from operator import attrgetter
 from typing import Final
 
 from pyetcd.base import logs
 from pyetcd.base.gotext import GoValueError, parse_duration_ns
+from pyetcd.config.flag_table import FLAGS, ValueKind
 from pyetcd.config.protections import cancelled
 from pyetcd.config.quotas import parse_quota
 from pyetcd.config.server_config import (
@@ -31,14 +33,21 @@ ELECTION_MS_MAX: Final = 50_000
 ARCHIVE_INTERVAL_SECONDS_MIN: Final = 0.01
 ARCHIVE_PENDING_BYTES_MIN: Final = 1024
 _NOT_A_PATH: Final = r"(?i)(true|false|on|off|yes|no|none|null|stdout|stderr)$|[-~]|(s3|az|gs):(?!//)"
+_MAY_BE_NEGATIVE: Final = (  # as in etcd, that switches them off
+    "quota-backend-bytes",
+    "grpc-keepalive-min-time",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
+)
 _RETENTION_BYTES_MIN = 200_000
-_NS_AN_HOUR: Final = 3_600_000_000_000
+_NS_A_SECOND: Final = 1_000_000_000
+_NS_AN_HOUR: Final = 3600 * _NS_A_SECOND
 
 _log = logs.get("embed")
 
 
 class ConfigError(Exception):
-    """A configuration etcd would refuse; the text is etcd's."""
+    """A configuration that is refused. If etcd would refuse it too, the text is etcd's."""
 
 
 class TracingUnavailable(Exception):
@@ -89,6 +98,7 @@ def validate(config: ServerConfig) -> None:
     if (budget := config.effective_memory_budget_bytes) < MEMORY_BUDGET_BYTES_MIN:
         least = MEMORY_BUDGET_BYTES_MIN
         raise ConfigError(f"--memory-budget-bytes must be at least {least} (set to {budget}), such as 256MiB")
+    _check_sense(config)
 
 
 def check_start(config: ServerConfig) -> None:
@@ -159,7 +169,7 @@ def _size_bytes(flag: str, size: str, quota: int | None) -> int:
 def compaction_retention_ns(config: ServerConfig) -> int:
     """`--auto-compaction-retention` as a number: nanoseconds (`periodic`) or revisions (`revision`); 0 off.
 
-    A bare number means hours, or revisions. Raises ConfigError unless it is a number or a Go duration.
+    A bare number means hours, or revisions. Raises ConfigError unless it is that, or a time to keep.
     """
     if config.auto_compaction_mode == "size":
         return 0
@@ -167,9 +177,32 @@ def compaction_retention_ns(config: ServerConfig) -> int:
     if re.fullmatch(r"\+?[0-9]+", retention) and int(retention) < 2**63:
         return int(retention) * (1 if config.auto_compaction_mode == "revision" else _NS_AN_HOUR)
     try:
-        return parse_duration_ns(retention)
+        nanoseconds = parse_duration_ns(retention)
     except GoValueError as error:
         raise ConfigError(f"error parsing CompactionRetention: {error}") from None
+    flag = f"--auto-compaction-retention {logs.quote(retention)}"
+    if nanoseconds and config.auto_compaction_mode == "revision":  # etcd keeps a revision per nanosecond
+        raise ConfigError(
+            f"{flag} is a time, but --auto-compaction-mode=revision needs a number of revisions"
+        )
+    if nanoseconds and nanoseconds < _NS_A_SECOND:
+        raise ConfigError(f"{flag} must be at least 1s, or 0 to keep all history")
+    return nanoseconds
+
+
+def _check_sense(config: ServerConfig) -> None:
+    """Refuse values with which etcd starts, although they cannot be meant."""
+    for flag in FLAGS:
+        if flag.kind in (ValueKind.INT, ValueKind.DURATION) and flag.name not in _MAY_BE_NEGATIVE:
+            value = attrgetter(flag.field)(config)
+            if value < 0:
+                given = logs.duration(value) if flag.kind is ValueKind.DURATION else value
+                raise ConfigError(f"--{flag.name} must not be negative (set to {given})")
+    for name, most in (("max-txn-ops", config.max_txn_ops), ("max-request-bytes", config.max_request_bytes)):
+        if most == 0:
+            raise ConfigError(f"--{name} must be >0 (set to 0), because it is a limit that 0 does not lift")
+    if config.metrics not in ("", "basic", "extensive"):
+        raise ConfigError(f"--metrics must be basic or extensive (set to {logs.quote(config.metrics)})")
 
 
 def _check_no_password_in_urls(config: ServerConfig) -> None:

@@ -1,4 +1,4 @@
-"""Parses `--log-rotation-config-json`, and accepts what etcd does.
+"""Parses `--log-rotation-config-json`, and accepts what etcd does, but no negative number.
 
 Keys are case-insensitive, and null means unset. JSON that sets nothing crashes etcd; here it means defaults.
 """
@@ -36,6 +36,8 @@ def rotation_of(text: str) -> Rotation:
         if (wanted := _TYPES.get(key.lower())) and value is not None:
             if type(value) is not wanted or (isinstance(value, int) and not -(2**63) <= value < 2**63):
                 raise ConfigError(f"invalid log rotation config: {key} must be {_FORMS[wanted]}")
+            if isinstance(value, int) and value < 0:
+                raise ConfigError(f"invalid log rotation config: {key} must not be negative")
             given[key.lower()] = value
     return Rotation(
         max_megabytes=given.get("maxsize") or _MAX_MEGABYTES,

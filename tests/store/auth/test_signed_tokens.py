@@ -215,6 +215,7 @@ def test_a_malformed_or_foreign_token_is_rejected(clock: Clock) -> None:
         ({"sign_method": "RS256", "priv_key": "ec"}, "key is not a valid"),
         ({"sign_method": "ES256", "pub_key": "other"}, "key is not a valid"),
         ({"sign_method": "EdDSA", "priv_key": "junk"}, "invalid key"),
+        ({"sign_method": "RS256", "priv_key": "rsa", "ttl": "0s"}, "invalid auth options"),
     ],
 )
 def test_options_that_cannot_be_used(options: dict[str, str], why: str, clock: Clock) -> None:

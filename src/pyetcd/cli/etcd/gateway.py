@@ -32,6 +32,8 @@ _log = logs.get("etcdmain")
 def start(call: Invocation) -> None:
     """Serve until a signal arrives. Raise Exit if the gateway cannot start."""
     call.refuse_passwords("endpoints", "listen-addr")
+    if call.number("retry-delay") < 0:
+        raise Exit(ERROR, "--retry-delay must not be negative")
     _log.info("Running: ", {"args": sys.argv})
     listen = call.text("listen-addr")
     remotes = _remotes(call)

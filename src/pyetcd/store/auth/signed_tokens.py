@@ -112,6 +112,8 @@ def signed_tokens(
     """
     try:
         ttl = parse_duration_ns(options["ttl"]) / 1e9 if options.get("ttl") else ttl_seconds
+        if ttl <= 0:
+            raise ValueError("the ttl must be positive, or every token would have expired")
         public = read(options["pub-key"]) if options.get("pub-key") else b""
         private = read(options["priv-key"]) if options.get("priv-key") else b""
         method = options.get("sign-method", "")
