@@ -11,6 +11,7 @@ by raft's code. The rules:
   the entry that the term's leader has sent.
 * A leader has the durable votes of a quorum, and all entries that were committed in earlier terms.
 * An append has the entries of its sender's log, never replaced ones, and names the term that precedes them.
+* A new leader would look for each entry on its disk only where that entry was written, not a replaced one.
 * A commit index never falls. A new one is durable on a quorum of voters, and its entry is of the leader's
   term. None of these voters ever replaces that entry, or starts without it.
 * All members apply the same entry at an index, and only once it is committed. It must be durable there too
@@ -185,6 +186,7 @@ class Watcher:
         self._apply, consensus._apply = consensus._apply, self._applying
         self._on_read_state, consensus._on_read_state = consensus._on_read_state, self._told_read_index
         self._ask, reads._ask = reads._ask, self._asking
+        self._places = member._opened.wal.places
         self._backend, self._first_applied = member.backend, 0
         log.before_write, log.on_state, log.on_entry = self._look, self._state_written, self._entry_written
         self._check_start()
@@ -278,6 +280,10 @@ class Watcher:
         index, of = max(earlier, default=(0, 0))
         if not log.holds(index, of):
             self._fail(f"leads without the committed entry {index} in term {term}")
+        for piece in self._places._pieces:
+            for index in (piece.index, piece.last_index) if piece.term < term else ():
+                if index >= log.first and ((held := log.at(index)) is None or held.term != piece.term):
+                    self._fail(f"would send a replaced entry from its disk: {index} of term {piece.term}")
 
     def _check_commit(self, commit: int) -> None:
         """This member is the first to take the index for committed."""

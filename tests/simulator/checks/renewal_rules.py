@@ -1,9 +1,11 @@
-"""Asserts the rules for forwarded renewals at the leader's peer port, in every run.
+"""Asserts the rules for forwarded renewals at the leader's peer port, and for revocations, in every run.
 
 * A leader confirms no renewal ahead of a revocation that was committed when the renewal arrived, in its term
   or an earlier one.
 * It confirms one only if a quorum has answered a heartbeat that left at most an election timeout before the
   renewal arrived. While it hands over, the heartbeat must have left afterwards.
+* A new leader would propose no revocation within its election timeout, unless each voter has accepted one of
+  its appends. Any other voter may be its predecessor, and still confirm renewals.
 
 The heartbeats and their answers are timed here, as they leave. `raft_rules` says what is committed, and who
 counts.
@@ -42,12 +44,12 @@ class RenewalRules:
 
     def watch(self, member: Member, raft: Watcher | None, fail: Callable[[str], None]) -> None:
         """Check a member from now on. Call it in its process, before it starts. Without `raft`, only its
-        answers to heartbeats count."""
+        answers to a leader count."""
         send = member.consensus._send
 
         def sending(messages: list[Message]) -> None:
             for message in messages:
-                is_answer = message.type is MessageType.MsgHeartbeatResp
+                is_answer = message.type in (MessageType.MsgHeartbeatResp, MessageType.MsgAppResp)
                 if is_answer and (leader := self._latest.get((member.cluster_id, message.to))):
                     leader.answered(message)
             send(messages)
@@ -74,6 +76,11 @@ class _Renewing:
             int, float
         ] = {}  # by member: when the latest heartbeat left that it has answered
         self._confirmed_at = -math.inf  # when the latest left that a quorum has answered
+        self._accepted: dict[int, int] = {}  # by member: the last term in which it has accepted an append
+        self._elected = 0, 0.0  # the last term that it has led, and when that began
+        self._released_in = 0  # the last term in which it has stopped holding revocations
+        proposals = consensus._proposals
+        self._holds, proposals._holds_revocations = proposals._holds_revocations, self._holding
         self._send, consensus._send = consensus._send, self._sending
         self._apply, consensus._apply = consensus._apply, self._applying
         self._handle, member.transport.handle = member.transport.handle, self._arriving
@@ -88,7 +95,24 @@ class _Renewing:
     def _now(self) -> float:
         return self._world.now + self._world.spent
 
+    def _holding(self) -> bool:
+        term, is_leader = self._node.term, self._node.is_leader
+        if is_leader and self._elected[0] != term:
+            self._elected = term, self._world.now
+        holds = self._holds()
+        if is_leader and not holds and self._released_in != term:
+            self._released_in, voters = term, self._raft.voters()
+            silent = [id for id in voters - {self._member.id} if self._accepted.get(id) != term]
+            is_early = self._now() + FLOAT_SECONDS < self._elected[1] + self._election_seconds
+            if silent and is_early and self._member.id in voters:
+                self._fail(f"would revoke leases in term {term}, though {min(silent):x} may still renew them")
+        return holds
+
     def answered(self, answer: Message) -> None:
+        if answer.type is MessageType.MsgAppResp:
+            if not answer.reject:
+                self._accepted[answer.from_] = answer.term
+            return
         sent_at = self._sent_at.get((answer.term, answer.context), -math.inf)
         self._answered[answer.from_] = max(self._answered.get(answer.from_, -math.inf), sent_at)
 

@@ -234,6 +234,11 @@ IMAGINED = (
         ),
         schedule="lease_behind_a_change_of_leader",
     ),
+    defect(
+        "a new leader counts a voter that it has only probed as one that has answered",
+        ("member/leasing/predecessor.py", " if progress.match}", "}"),
+        schedule="a_rejected_leader_confirms_no_renewal_behind_its_successors_revocation",
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

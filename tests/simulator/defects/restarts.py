@@ -67,6 +67,11 @@ IMAGINED = (
         (PLACES, "and self.term(index) != term:", "and False:"),
         schedule="a_leader_sends_nothing_from_its_disk_that_a_snapshot_has_replaced",
     ),
+    defect(
+        "a piece of the log on disk keeps its overwritten end",
+        (PLACES, "pieces[-1].last_index = index - 1", "pass"),
+        schedule="a_leader_sends_no_overwritten_entry_from_its_disk",
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

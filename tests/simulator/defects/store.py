@@ -189,6 +189,15 @@ IMAGINED = (
         ("store/mvcc/index.py", "self.origins.update(part, key, revision, old, lease)", "pass"),
         schedule="versions_outlast_a_compaction",
     ),
+    defect(
+        "a list that was cut short and filled up ends with OK",
+        (
+            "server/api/services/reply_in_pieces.py",
+            "if is_complete and self._error is not None:",
+            "if False:",
+        ),
+        schedule="lists_that_are_cut_short_end_with_an_error",
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

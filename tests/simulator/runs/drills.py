@@ -45,6 +45,7 @@ OF_RARE_STATES = {
     "snapshot_over_waiting_changes",
 }
 NAMES = sorted({defect.schedule for defect in decisions.DEFECTS + autopilot.OF_PROMOTIONS} | OF_RARE_STATES)
+IN_EACH_RUN = "lists_that_are_cut_short_end_with_an_error"  # it draws its own steps, and costs little
 USUAL_SIZE = 3
 
 
@@ -77,7 +78,7 @@ class DrillRun:
     def draw(seed: int, seconds: float) -> list[Drill]:
         choice = random.Random(seed)
         count = min(max(1, int(seconds / DRILL_SECONDS)), len(NAMES))
-        return [Drill(name, choice.getrandbits(32)) for name in choice.sample(NAMES, count)]
+        return [Drill(name, choice.getrandbits(32)) for name in (*choice.sample(NAMES, count), IN_EACH_RUN)]
 
     @staticmethod
     def script_of(drill: Drill) -> Schedule:

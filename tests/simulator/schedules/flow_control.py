@@ -35,6 +35,12 @@ SORTED = RangeRequest(key=b"k", range_end=b"l", sort_target="MOD", sort_order="A
 HUGE_BYTES = 5_000_000
 WHOLE = TxnRequest(success=[{"request_range": {"key": b"huge"}}])
 WATCH = "/etcdserverpb.Watch/Watch"
+CUTTING_LIMITS = (  # with which a few kilobytes go in pieces, and take all the memory
+    "member.flow.memory_shares.RESPONSE_SHARE",
+    "server.api.services.reply_in_pieces.BACKLOG_BYTES",
+    "store.mvcc.left_out.KEPT_BYTES",
+    "store.mvcc.large_records.SLICE_BYTES",
+)
 WINDOW_BYTES = "member.replication.window.WINDOW_BYTES"
 
 
@@ -141,6 +147,44 @@ async def list_that_is_not_read(stage: Stage) -> None:
     assert stopped.call.owed_bytes == 0, "the status follows a whole message"
 
 
+async def lists_that_are_cut_short_end_with_an_error(stage: Stage) -> None:
+    """Their clients read again only after a compaction has stopped waiting. Filler then completes each
+    message, and a client that took it for an answer would miss keys."""
+    limits.apply(limits.tiny(*CUTTING_LIMITS))
+    [leader], chance = stage.machines, stage.around.chance
+    leader.kill()  # its budget follows the limits only at a start
+    stage.start_again(leader)
+    await stage.serves()
+    keys = [b"k%03d" % number for number in range(chance.randint(20, 40))]
+    for key in keys:
+        await stage.put(leader, key, bytes(chance.randint(2000, 6000)))
+    reads = [{"request_range": chance.choice((ALL, SORTED))} for _ in range(chance.randint(1, 3))]
+    write = {"request_put": {"key": b"other"}}
+    requests = [ALL, SORTED, TxnRequest(success=reads), TxnRequest(success=[write, *reads])] * 3
+    chance.shuffle(requests)
+    paths = {RangeRequest: KV + "Range", TxnRequest: KV + "Txn"}
+    streams = [unread(stage, leader, paths[type(request)], request) for request in requests]
+    await asyncio.sleep(chance.uniform(0.5, 3.0))
+    revision, store = await stage.put(leader, b"other"), leader.member.store
+    await stage.ask(leader, KV + "Compact", CompactionRequest(revision=revision), CompactionResponse)
+    await stage.until(lambda: store.kept_revision == revision, "the compaction waits for ever", 60, 1.0)
+    for stream in streams:
+        stream.call.resume()
+    failures = 0
+    for request, stream in zip(requests, streams, strict=True):
+        try:
+            answer = await stream.receive(5)
+        except CallFailed:
+            failures += 1
+            continue
+        if isinstance(request, RangeRequest):
+            lists = [RangeResponse.FromString(answer)]
+        else:
+            lists = [each.response_range for each in TxnResponse.FromString(answer).responses[-len(reads) :]]
+        assert all([kv.key for kv in each.kvs] == keys for each in lists), "a list with OK lacks keys"
+    assert failures, "no list was cut short"
+
+
 async def steady_readers_beside_a_compaction(stage: Stage) -> None:
     """Patience counts from a client's last progress."""
     leader, keys = await filled(stage, 200)
@@ -232,6 +276,7 @@ SCHEDULES = (
     Schedule(all_memory_is_held, size=1, settings={**SMALL_BUDGET, "max_request_bytes": 2 * HUGE_BYTES}),
     Schedule(paused_readers_that_fit_into_memory, size=1),
     Schedule(list_that_is_not_read, size=1, settings=SMALL_BUDGET),
+    Schedule(lists_that_are_cut_short_end_with_an_error, size=1, settings=SMALL_BUDGET),
     Schedule(steady_readers_beside_a_compaction, size=1, settings=SMALL_BUDGET),
     Schedule(writes_in_a_queue_that_moves),
     Schedule(large_writes_between_distant_members, settings=SMALL_BUDGET),
