@@ -35,6 +35,7 @@ from pyetcd.base.metrics import Registry
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.client_requests.reads import ROUTINE
 from pyetcd.member.member import Member
+from pyetcd.member.upkeep.running_compaction import RunningCompaction
 from pyetcd.proto.errors import EtcdError
 from pyetcd.server.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, ProvingRecorder
 from pyetcd.server.archive.bases import BaseCopy
@@ -114,6 +115,7 @@ class Archiver:
         self._base_retry_at = 0.0
         self._base_retry_seconds = self._config.interval_seconds
         self._base_requests = 0
+        self._compaction: RunningCompaction | None = None  # that a due base waits for
         self._base_requests_served = 0
         self._inspection: Inspection | None = None
         self._inspect_at = 0.0
@@ -476,12 +478,20 @@ class Archiver:
         return not self._has_base_under_way and self._clock() >= self._base_retry_at
 
     async def _start_base(self, tip: Tip) -> None:
-        """Start copying the database in the background, if a base is due or was requested."""
+        """Start copying the database in the background, if a base is due or was requested.
+
+        While a compaction runs, a later round does that, so that the base lacks what was compacted away.
+        """
         base_ms = tip.segment.base_ms
         requests = self._base_requests
         is_due = not base_ms or abs(self._unix() - base_ms / 1000) >= self._config.base_interval_seconds
         if not self._may_copy or not (is_due or requests > self._base_requests_served):
+            self._compaction = None
             return
+        self._compaction = self._compaction or RunningCompaction(self._member.store, self._member.backend)
+        if not self._compaction.has_ended:
+            return
+        self._compaction = None
         await self._member.backend.commit()
         self._backlog.record()
         copy = BaseCopy(self._member, self._executor, tip)

@@ -3,6 +3,7 @@
 A file begins as `<name>.<random>.part`, so that no two runs share one. It is renamed once it is durable, and
 is removed after a failure. The stream ends with the SHA-256 of the database. Go's etcdctl checks only that a
 hash seems to be present. We verify it, or else a damaged backup is noticed only when it is needed.
+`snapshot_cleaning` then removes from a file what was compacted away.
 """
 
 from __future__ import annotations
@@ -117,6 +118,7 @@ def _fetch(client: Client, endpoint: str, part: str, begin: Callable[[], Deadlin
         notes.info("created temporary db file", {"path": part}, caller=f"{SAVER}:83")
         started = time.monotonic_ns()
         size, version = _receive(client, endpoint, part, StreamedFile(OsFiles(), fd).write, begin())
+        _clean(part, fd)
         try:
             os.fsync(fd)
         except OSError as error:
@@ -131,6 +133,19 @@ def _fetch(client: Client, endpoint: str, part: str, begin: Callable[[], Deadlin
     }
     notes.info("fetched snapshot", fields, caller=f"{SAVER}:111")
     return version
+
+
+def _clean(part: str, fd: int) -> None:
+    from pyetcd.cli.etcdctl.commands.snapshot_cleaning import Unexamined, clean
+    from pyetcd.store.storage.files import OsFiles
+
+    try:
+        clean(OsFiles(), part, fd)
+    except Unexamined as error:
+        kept = "could not examine the snapshot; it is saved as it came, and may hold compacted values"
+        notes.warn(kept, {"error": str(error)}, caller=f"{SAVER}:111")
+    except OSError as error:
+        raise Exit(INTERRUPTED, f"could not write snapshot: write {part}: {os_error(error)}") from None
 
 
 def _receive(

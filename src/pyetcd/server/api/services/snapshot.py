@@ -5,6 +5,8 @@ The stream carries the file as of a freshly committed, pinned transaction, follo
 The pin is held until the client has read everything or disconnects, or until it would make the file grow past
 the quota, which ends the stream. Each page's checksum is verified before it is sent. Damage ends the stream
 with etcd's CORRUPT. After an error, the data sent until then is not a valid snapshot.
+
+The stream begins once a running compaction has ended, so that it holds nothing that was compacted away.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from pyetcd.base import logs
 from pyetcd.base.gotext import decimal_size
 from pyetcd.member.member import Member
 from pyetcd.member.replication.snapshot_out import GaveWay, PinnedDatabase
+from pyetcd.member.upkeep.running_compaction import RunningCompaction
 from pyetcd.proto import errors, strict
 from pyetcd.proto.rpc_pb2 import SnapshotRequest
 from pyetcd.proto.splice import field_bytes, field_head, field_varint
@@ -60,6 +63,8 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
         if self._meta is not None and self._member.jobs.waits_for_room(self._meta, self.on_writable):
             await self._writable.wait()
         try:
+            compaction = RunningCompaction(self._member.store, self._member.backend)
+            await compaction.wait(self._member.config.request_timeout_seconds)
             database = await self._member.upkeep.open_database()
             try:
                 await self._send(database)

@@ -35,7 +35,7 @@ from pyetcd.store.storage.bolt.errors import (
     DatabaseLocked,
     NotADatabase,
 )
-from pyetcd.store.storage.bolt.free_pages import FreePages
+from pyetcd.store.storage.bolt.free_pages import FreePages, erased
 from pyetcd.store.storage.bolt.meta import NO_FREELIST, Meta
 from pyetcd.store.storage.bolt.rewrite import (
     APPEND_FILL,
@@ -526,7 +526,8 @@ class Pin:
     """A state that stays readable until `close`.
 
     `read` returns a file image of exactly this state, like bbolt's Tx.WriteTo, verified against the
-    checksums. Any thread may call it, but only one at a time.
+    checksums. Its unused pages are zeros, because in the file they hold values that were compacted away. Any
+    thread may call it, but only one at a time.
     """
 
     def __init__(self, database: Database) -> None:
@@ -563,7 +564,7 @@ class Pin:
         data = self.pages.map.read(begin, end - begin)
         if self.pages.sums is not None:
             self._verify_pages(begin, data)
-        return head + data
+        return head + erased(data, begin // self.pages.page_size, self.pages.page_size, self._unreached)
 
     def _verify_pages(self, begin: int, data: bytes) -> None:
         """Verify the checksums of the pages in `data`. Unused pages may hold anything."""

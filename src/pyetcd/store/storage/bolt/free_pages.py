@@ -16,6 +16,21 @@ _FREE = 1
 _RUNS = [b"\x01" * n for n in range(65)]  # needles for short runs, the usual ones
 
 
+def erased(data: bytes, first: int, page_size: int, marks: bytearray) -> bytes:
+    """Return the pages from `first` on, with zeros in place of those that `marks` has as free."""
+    end = first + (len(data) + page_size - 1) // page_size
+    at = marks.find(_FREE, first, end)
+    if at < 0:
+        return data
+    pages = bytearray(data)
+    while at >= 0:
+        start = (at - first) * page_size
+        stop = min(start + page_size, len(data))
+        pages[start:stop] = bytes(stop - start)
+        at = marks.find(_FREE, at + 1, end)
+    return bytes(pages)
+
+
 class FreePages:
     """The page allocator.
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from pyetcd.store.storage.bolt import meta as metas
 from pyetcd.store.storage.bolt.database import Commit, Database
-from pyetcd.store.storage.bolt.free_pages import FreePages
+from pyetcd.store.storage.bolt.free_pages import FreePages, erased
 
 
 class Image:
@@ -18,7 +18,8 @@ class Image:
     def __init__(self, database: Database) -> None:
         self._pin = database.pin(gives_way=True)
         meta = database.state.meta
-        self.commit = Commit(database, None, FreePages(b"\x01" * meta.high_water))
+        self._free = FreePages(b"\x01" * meta.high_water)
+        self.commit = Commit(database, None, self._free)
         self._page_size = meta.page_size
         self._own: dict[int, bytes | memoryview] = {}  # by page ID
 
@@ -32,6 +33,7 @@ class Image:
 
     def complete(self) -> None:
         size, meta = self._page_size, self.commit.state.meta
+        self._free.committed(meta.txid)
         self._own[0] = metas.encode(meta, 0)
         self._own[1] = metas.encode(replace(meta, txid=meta.txid - 1), 1)
         for first, data in self.commit.take():
@@ -53,7 +55,7 @@ class Image:
             page = self._own.get(at // size)
             if page is not None:
                 data[at - offset : at - offset + size] = page[: end - at]
-        return bytes(data)
+        return erased(bytes(data), offset // size, size, self._free.marks)
 
     def close(self) -> None:
         self._pin.close()
