@@ -35,7 +35,7 @@ HOT = (
     "base/metrics/histogram.py",
     "base/runtime/call_ids.py",
     "client/codec.py",
-    "member/applying/{alarms,apply,outcomes,position,quota,state}.py",
+    "member/applying/{alarms,apply,outcomes,position,quota,room,state}.py",
     "member/assembly/{building,reacting}.py",
     "member/bootstrap/amnesia.py",
     "member/client_requests/{callers,holder,lost_writes,outdated_writes,reads,rights,token_waits,writes}.py",

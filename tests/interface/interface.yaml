@@ -551,6 +551,7 @@ metric pyetcd_other_copy: gauge {Remote}
 metric pyetcd_peer_lookup_failing: gauge {To}
 metric pyetcd_prefix_refused_since_timestamp_seconds: gauge {prefix} {reason}
 metric pyetcd_proposals_repeated_total: counter
+metric pyetcd_snapshot_obstacle: gauge {cause}
 metric pyetcd_stranded: gauge {cause}
 metric pyetcd_wire_held_bytes: gauge {part}
 metric pyetcd_wire_refusals_total: counter {reason}

@@ -17,6 +17,7 @@ from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.health.stranding import Cause
 from pyetcd.member.limiting.metrics import export_limits
 from pyetcd.member.member import Member
+from pyetcd.member.replication.spooling import Obstacle
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.peer_metrics import PeerMetrics
 from pyetcd.store.storage import schema
@@ -185,6 +186,13 @@ class Instruments:
         add(
             "pyetcd_stranded", "gauge", "1 while this member sends its clients to the others.", ("cause",)
         ).rows = self._stranding
+        add(
+            "pyetcd_snapshot_obstacle", "gauge", "1 for what has recently made a snapshot fail.", ("cause",)
+        ).rows = self._obstacles
+
+    def _obstacles(self) -> Iterable[Row]:
+        met = self._member.upkeep.spooling.obstacles
+        return [((obstacle.value,), int(obstacle in met)) for obstacle in Obstacle]
 
     def _stranding(self) -> Iterable[Row]:
         current = self._member.stranding.cause

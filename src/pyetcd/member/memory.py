@@ -13,6 +13,7 @@ from sys import getsizeof
 from typing import Final
 
 from pyetcd.base.metrics import Registry
+from pyetcd.member.flow.memory_shares import ENTRY_OBJECT_BYTES
 from pyetcd.member.member import Member
 from pyetcd.raft.storage import MemoryStorage
 from pyetcd.store.mvcc.index import KeyIndex
@@ -27,7 +28,6 @@ POINTER_BYTES: Final = 8
 INT_BYTES: Final = 32
 BYTES_BYTES: Final = 40  # besides the content
 BYTEARRAY_BYTES: Final = 80  # besides the content
-ENTRY_BYTES: Final = 120  # besides its encoding: 100 if it is compiled, and 140 if not
 LARGE_RECORD_BYTES: Final = 100
 
 
@@ -59,7 +59,7 @@ class MemoryParts:
 
 
 def log_bytes(log: MemoryStorage) -> int:
-    return log.size_bytes + ENTRY_BYTES * (log.last_index() + 1 - log.first_index())
+    return log.size_bytes + ENTRY_OBJECT_BYTES * (log.last_index() + 1 - log.first_index())
 
 
 def index_bytes(index: KeyIndex) -> int:

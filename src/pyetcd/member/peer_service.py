@@ -173,6 +173,8 @@ class PeerService:
         member = self._member
         if any(alarm.memberID == member.id for alarm in member.alarms.active(CORRUPT)):
             return "it has the alarm CORRUPT"
+        if member.damage() is not None:
+            return "its database has a damaged page"
         if member.stalls.log.makes_unfit:
             return "its log is waiting for its disk"
         if member.backend.full or member.stalls.database.hangs:

@@ -88,7 +88,7 @@ class Node:
         self.are_appends_paused = is_paused
 
     def report_full_log(self, is_full: bool) -> None:
-        """Tell whether too many bytes wait for their sync. While they do, appends are dropped too."""
+        """Tell whether too many entries wait to be synced or applied. If so, appends are dropped too."""
         self._has_full_log = is_full
 
     def _piles_up(self, message: Message) -> bool:

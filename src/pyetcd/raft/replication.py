@@ -86,7 +86,7 @@ def _maybe_send_older(raft: Raft, to: int, progress: Progress, send_if_empty: bo
     if older is None:
         return _maybe_send_snapshot(raft, to, progress)
     try:
-        previous_term = older.term(progress.next - 1)
+        previous_term = older.term(to, progress.next - 1)
     except Compacted:
         return _maybe_send_snapshot(raft, to, progress)
     may_fill = progress.state is REPLICATE and not progress.inflights.full()

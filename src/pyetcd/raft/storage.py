@@ -50,8 +50,8 @@ class Storage(Protocol):
 class OlderEntries(Protocol):
     """The entries before `Storage.first_index()`, which a leader sends in place of a snapshot."""
 
-    def term(self, index: int) -> int:
-        """The term of an entry. Raises Compacted if a follower whose log ends there needs a snapshot."""
+    def term(self, to: int, index: int) -> int:
+        """The term of an entry. Raises Compacted if `to`, whose log ends there, needs a snapshot."""
         ...
 
     def last_index_of(self, term: int) -> int:
@@ -59,7 +59,7 @@ class OlderEntries(Protocol):
         ...
 
     def entries(self, to: int, index: int, max_bytes: int) -> list[Entry]:
-        """Some entries from `index` on for the follower `to`, right after `term(index - 1)` has succeeded.
+        """Some entries from `index` on for the follower `to`, once `term(to, index - 1)` has succeeded.
 
         If they have to be fetched, return none, and call `Node.report_older_entries` later.
         """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -9,7 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from pyetcd.member.member import Member
-from pyetcd.member.replication import retention
+from pyetcd.member.peer.announcement import NOTHING
+from pyetcd.member.replication import retention, snapshot_out
+from pyetcd.member.replication.spooling import Obstacle
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest
 from pyetcd.raft import Compacted, Message, MessageType
 from pyetcd.store.storage.wal import places
@@ -116,6 +119,35 @@ def test_a_database_that_is_smaller_than_the_missing_log_is_sent_instead(tmp_pat
     with_one_behind(tmp_path, scene)
 
 
+@pytest.mark.parametrize(
+    ("is_go", "room_bytes", "snapshots"), [(True, 20_000, 1), (True, 80_000, 0), (False, 20_000, 0)]
+)
+def test_a_go_follower_gets_a_snapshot_if_the_missing_log_might_exceed_the_quota(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_go: bool, room_bytes: int, snapshots: int
+) -> None:
+    async def scene(voters: Voters, leader: Member, behind: Member) -> None:
+        await leader.backend.commit()
+        leader.quota.limit_bytes = leader.backend.size_bytes + room_bytes
+        if is_go:
+            monkeypatch.setattr(leader.transport, "announcement", lambda id: NOTHING)
+        assert await snapshots_until_level(voters, leader, behind) == snapshots
+
+    with_one_behind(tmp_path, scene)
+
+
+def test_a_follower_that_needs_a_snapshot_right_after_another_is_reported(tmp_path: Path) -> None:
+    async def scene(voters: Voters, leader: Member, behind: Member) -> None:
+        assert await snapshots_until_level(voters, leader, behind) == 1
+        assert not leader.upkeep.spooling.obstacles
+        voters.network.isolated.add(behind.id)
+        await asyncio.sleep(snapshot_out.HOLD_SECONDS)
+        await write(leader)
+        assert await snapshots_until_level(voters, leader, behind) == 2
+        assert leader.upkeep.spooling.obstacles == [Obstacle.LOG]
+
+    with_one_behind(tmp_path, scene, snapshot_catchup_entries=5)
+
+
 @pytest.mark.parametrize("harm", [Path.unlink, lambda path: path.write_bytes(b"\xff" * 4096)])
 def test_a_segment_that_cannot_be_read_leads_to_a_snapshot(
     tmp_path: Path, harm: Callable[[Path], object]
@@ -212,8 +244,8 @@ def test_a_new_member_gets_a_snapshot_though_the_disk_has_the_whole_log(tmp_path
             await write(leader)
             leader.catch_up._backend = SimpleNamespace(size_bytes=1 << 30)
             with pytest.raises(Compacted):
-                leader.catch_up.term(1)  # a founder that has only its founding entries is new too
-            assert leader.catch_up.term(2) == 2
+                leader.catch_up.term(7, 1)  # a founder that has only its founding entries is new too
+            assert leader.catch_up.term(7, 2) == 2
             beginning = await learner_of(leader)
             async with running(
                 network, configured(tmp_path / "2"), UnsyncedFiles(), beginning=beginning

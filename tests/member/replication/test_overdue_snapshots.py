@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pyetcd.member.replication.snapshot_out import PinnedDatabase
+from pyetcd.member.replication.pinned_database import PinnedDatabase
 from tests.member.member_seams import InPlace
 from tests.member.virtual_time import run
 from tests.support.log_lines import warnings

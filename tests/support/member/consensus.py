@@ -161,6 +161,7 @@ class SoleVoter:
                 window_bytes_max=0,
             ),
             ConsensusListener(
+                may_apply=lambda entry: True,
                 apply=self.apply,
                 look_ahead=lambda later: None,
                 on_applied=lambda: None,

@@ -83,6 +83,23 @@ def test_a_disk_without_space_for_a_defragmentation_is_a_warning() -> None:
     assert finding.evidence == ("m3: 20 MB free, 73 MB needed",)
 
 
+@pytest.mark.parametrize(
+    ("cause", "cure"), [("disk", "free disk space"), ("writes", "--quota-backend-bytes")]
+)
+def test_snapshots_that_give_way_are_reported_with_their_cure(cause: str, cure: str) -> None:
+    finding = only(member(1, f'pyetcd_snapshot_obstacle{{cause="{cause}"}} 1'), *three()[1:])
+    assert (finding.check, finding.summary) == ("snapshots", "Snapshots of m1 do not get through.")
+    assert cure in finding.cure[0]
+
+
+def test_a_short_log_is_reported_only_while_a_member_waits_for_it() -> None:
+    leader, second, third = member(1, 'pyetcd_snapshot_obstacle{cause="log"} 1'), *three()[1:]
+    assert not problems(leader, second, third)
+    waiting = replace(third.last, read_seconds=None)
+    found = problems(leader, second, replace(third, first=waiting, last=waiting))
+    assert "--max-wals" in found["snapshots"].cure[0]
+
+
 def test_the_hashes_overrule_an_alarm_that_names_a_sound_member() -> None:
     hashes = {1: KvHash(8, 50, 0), 2: KvHash(7, 50, 0), 3: KvHash(7, 50, 0)}
     found = problems(*three(errors=["memberID:2 alarm:CORRUPT "]), hashes=hashes)

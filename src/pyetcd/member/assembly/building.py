@@ -15,6 +15,7 @@ from pyetcd.member.applying import configuration
 from pyetcd.member.applying.apply import Applier
 from pyetcd.member.applying.inquiries import Inquiries
 from pyetcd.member.applying.quota import Admit, Quota
+from pyetcd.member.applying.room import Room
 from pyetcd.member.applying.state import Effect, LoadedDatabase, ReplicatedState
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.bootstrap.checks import CannotOpen
@@ -40,6 +41,7 @@ from pyetcd.member.integrity.corruption import Corruption
 from pyetcd.member.integrity.key_pages import KeyPages
 from pyetcd.member.integrity.self_check import SelfCheck
 from pyetcd.member.integrity.shadow import Shadow
+from pyetcd.member.leadership.damaged_leader import DamagedLeader
 from pyetcd.member.leadership.early_election import EarlyElection
 from pyetcd.member.leadership.links import Links
 from pyetcd.member.leadership.priority import LeaderPriority
@@ -101,6 +103,7 @@ def _announcement(config: ServerConfig) -> Announcement:
         leader_priority=config.leader_priority,
         takes_bound_reads=config.feature("FastFollowerReads"),
         takes_receipts=config.feature("ApplyAheadOfDisk"),
+        is_paced=True,
     )
 
 
@@ -234,12 +237,11 @@ class Parts:
             on_refused=lambda: self._early_election.check(),
         )
         self._outgoing = SnapshotSender(
-            local_id=self.id,
+            node=opened.node,
             backend=self.backend,
             transport=self.transport,
-            executor=opened.executor,
+            spooling=self.upkeep.spooling,
             spawn=self.background.spawn,
-            report=opened.node.report_snapshot,
             seconds=self.upkeep.snapshot_seconds,
         )
         self.peers.connect(self.transport, self._outgoing)
@@ -279,6 +281,14 @@ class Parts:
             on_effect=self._handle_effect,
             on_failure=on_failure,
         )
+        room = Room(
+            state=self.state,
+            node=opened.node,
+            quota_bytes=config.quota_limit_bytes,
+            after_compaction=self.upkeep.after_compaction,
+            spawn=self.background.spawn,
+            wake=lambda: self.turn.soon(),
+        )
         self.installer = Installer(
             config=config,
             opened=opened,
@@ -312,6 +322,7 @@ class Parts:
                 window_bytes_max=shares.window,
             ),
             ConsensusListener(
+                may_apply=room.admits,
                 apply=self._applier.apply,
                 look_ahead=self._applier.look_ahead,
                 on_applied=self._applied,
@@ -337,7 +348,14 @@ class Parts:
             in_flight=lambda: self.backend.size_bytes if self._outgoing.in_flight else 0,
             on_failure=on_failure,
         )
-        self.catch_up = CatchUp(config, opened, self.background.spawn, wake=lambda: self.turn.soon())
+        self.catch_up = CatchUp(
+            config=config,
+            opened=opened,
+            quota=self.quota,
+            is_paced=lambda id: self.transport.announcement(id).is_paced,
+            spawn=self.background.spawn,
+            wake=lambda: self.turn.soon(),
+        )
         opened.node.use_older_entries(self.catch_up)
 
     def _build_view_of_disks(self, config: ServerConfig, opened: Opened, shares: MemoryShares) -> None:
@@ -474,6 +492,17 @@ class Parts:
             clock=self._loop.time,
             heartbeat_seconds=config.heartbeat_interval_ms / 1000,
             is_enabled=config.feature("SeamlessFailover"),
+        )
+        self._damaged_leader = DamagedLeader(
+            node=opened.node,
+            backend=self.backend,
+            cluster=self.cluster,
+            choose=self.succession.choose,
+            transfer=self.transfer,
+            calls=self.calls,
+            links=self.links,
+            spawn=self.background.spawn,
+            ask_seconds=config.peer_answer_seconds,
         )
         self._leader_priority = LeaderPriority(
             node=opened.node,

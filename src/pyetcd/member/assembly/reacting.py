@@ -57,6 +57,7 @@ class ReactingParts(Parts):
         self.stranding.tick()
         self._tick_client_port()
         self.transfer.wake()
+        self._damaged_leader.tick()
         self._leader_priority.tick()
         self.slow_leader.tick()
         self.auth.tokens.sweep()

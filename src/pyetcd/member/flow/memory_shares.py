@@ -5,6 +5,7 @@ from __future__ import annotations
 REQUEST_COPIES = 4  # of a write in progress: as received, as parsed, as a log entry and in the log's buffer
 RESPONSE_SHARE = 0.5  # the rest is for requests
 CACHE_BYTES_MAX = 64 << 20  # of the entries that raft keeps in memory, whatever the budget
+ENTRY_OBJECT_BYTES = 120  # of each of them besides its encoding: 100 if it is compiled, and 140 if not
 WINDOW_BYTES_MAX = 32 << 20  # well below the backlog at which a peer's stream is cut
 
 

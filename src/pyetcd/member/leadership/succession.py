@@ -6,6 +6,7 @@
 | disks hold it up | `stalled_leader.py` | the active voters with the longest logs |
 | its disk is slow | `server/autopilot/slow_disk.py` | the voters that were most often much faster |
 | it is starved, or loses packets | `slow_leader.py` | those that reach a quorum soonest |
+| its database is damaged | `damaged_leader.py` | the voters that are fit, and have all committed entries |
 | it cannot heal a member | `server/autopilot/replacing.py` | the follower asked, then others that can |
 | a voter has a higher priority | `priority.py` | those that have been healthy for a while |
 

@@ -16,6 +16,7 @@ BOUND_READS: Final = "x-pyetcd-bound-reads"
 EARLY_ELECTION: Final = "x-pyetcd-early-election"
 ELECTION_TIMEOUT: Final = "x-pyetcd-election-timeout"
 LEADER_PRIORITY: Final = "x-pyetcd-leader-priority"
+PACED: Final = "x-pyetcd-paced"
 RECEIPTS: Final = "x-pyetcd-receipts"
 DIGITS_MAX: Final = 18
 
@@ -29,6 +30,7 @@ class Announcement(NamedTuple):
     takes_receipts: bool = False  # see `raft/progress.py`
     takes_bound_reads: bool = False  # a MsgReadIndex may have its sender's term
     election_timeout_ms: int = 0  # before 0.8.0, known only if it takes part in early elections
+    is_paced: bool = False  # it applies entries no faster than it compacts
 
     def headers(self) -> Headers:
         numbers = {
@@ -38,6 +40,7 @@ class Announcement(NamedTuple):
             LEADER_PRIORITY: self.leader_priority,
             RECEIPTS: int(self.takes_receipts),
             BOUND_READS: int(self.takes_bound_reads),
+            PACED: int(self.is_paced),
         }
         return [(name, str(number)) for name, number in numbers.items() if number]
 
@@ -54,6 +57,7 @@ def parse_announcement(headers: Headers) -> Announcement:
         takes_receipts=_number(headers, RECEIPTS) == 1,
         takes_bound_reads=_number(headers, BOUND_READS) == 1,
         election_timeout_ms=_number(headers, ELECTION_TIMEOUT) or _number(headers, EARLY_ELECTION),
+        is_paced=_number(headers, PACED) == 1,
     )
 
 

@@ -7,6 +7,7 @@ A follower gets a snapshot instead:
 * if it is new, which means that its log has nothing from any leader;
 * if it lags by more than a `--snapshot-catchup-entries` that the user has given;
 * if the log that it lacks is larger than the database;
+* if that log might not fit below the quota, and the follower does not wait for its compactions, as Go etcd;
 * if its entries lie before the marker from which this member has started, or before a received snapshot;
 * if a segment has been purged, or cannot be read. Nothing holds a segment back.
 
@@ -24,6 +25,8 @@ from dataclasses import dataclass, field
 from pyetcd._native import FAILURES
 from pyetcd.base import logs
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.applying.quota import Quota
+from pyetcd.member.applying.room import PAGE_FACTOR
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.raft import Compacted, Entry, ProgressState
 from pyetcd.raft.types import limit_size
@@ -51,11 +54,15 @@ class CatchUp:
         self,
         config: ServerConfig,
         opened: Opened,
+        quota: Quota,
+        is_paced: Callable[[int], bool],
         spawn: Callable[[Coroutine[None, None, None]], None],
         wake: Callable[[], None],
     ) -> None:
         self.sent_entries = 0
         self._lag_entries_max = config.given_snapshot_catchup_entries
+        self._quota = quota
+        self._is_paced = is_paced
         self._node = opened.node
         self._cache = opened.storage
         self._places = opened.wal.places
@@ -67,13 +74,17 @@ class CatchUp:
         self._followers: dict[int, _Follower] = {}
         self._reading = asyncio.Lock()
 
-    def term(self, index: int) -> int:
+    def term(self, to: int, index: int) -> int:
         piece = self._places.find(index)
         if piece is None or piece.term <= BOOTSTRAP_TERM or not self._reaches_cache():
             raise Compacted
         if self._lag_entries_max and self._node.applied_index - index > self._lag_entries_max:
             raise Compacted
-        if self._places.bytes_from(piece) > self._backend.size_bytes:
+        missed_bytes = self._places.bytes_from(piece)
+        if missed_bytes > self._backend.size_bytes:
+            raise Compacted
+        # The follower's file and quota are unknown, so this member's stand for them.
+        if not self._is_paced(to) and not self._quota.has_room(PAGE_FACTOR * missed_bytes):
             raise Compacted
         return piece.term
 

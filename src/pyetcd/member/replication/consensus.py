@@ -8,8 +8,10 @@ while there is no leader or the leadership is moving. A leader batches forwarded
 
 * Nothing is applied, and so nothing answered, before it is committed. It must also be durable here, unless
   `ahead` allows otherwise. The database then waits for the log, by `watch_log`.
-* Committed entries are applied in order, each once, and wait while `apply` is busy. A long backlog is spread
-  over several turns of the loop.
+* Committed entries are applied in order, each once, and wait while `apply` is busy or `may_apply` says so. A
+  long backlog is spread over several turns of the loop.
+* A follower takes entries no faster than it syncs and applies them. Beyond a bound it drops the leader's
+  appends, which the leader repeats.
 * Entries that a leader's snapshot covers are dropped once it has arrived. Raft has taken the snapshot's
   configuration by then, and an earlier membership change would spoil that.
 * A membership change is applied only after its commit index is durable in the log. Otherwise a crash could
@@ -32,6 +34,7 @@ from typing import Final
 
 from pyetcd.base import logs
 from pyetcd.base.containers.fair_queue import connection_of
+from pyetcd.member.flow.memory_shares import ENTRY_OBJECT_BYTES
 from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
 from pyetcd.member.replication.contact import Contact
 from pyetcd.member.replication.pacing import Pacing
@@ -55,6 +58,8 @@ WAITING_BYTES_MAX = 64 << 20  # of one follower's proposals; further ones are dr
 # Beyond this, the leader's appends are dropped. Go's leader sends 512 of any size, and at twice as much the
 # log thread's queue would block the loop.
 _UNSYNCED_BYTES_MAX = 128 << 20
+# They are dropped beyond this too. It fits into the log cache, and outlasts the wait for their repetition.
+UNAPPLIED_BYTES_MAX = 48 << 20
 APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
 TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
 
@@ -97,6 +102,7 @@ class Consensus:
         self._snapshots = config.snapshots
         self._phases = config.phases
         self._loop = loop
+        self._may_apply = listener.may_apply
         self._apply = listener.apply
         self._look_ahead = listener.look_ahead
         self._on_applied = listener.on_applied
@@ -118,6 +124,7 @@ class Consensus:
         self._window = Window(node, loop.time, config.window_bytes_max)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
         self._appending: deque[_Append] = deque()
+        self._unapplied: deque[tuple[int, int]] = deque()  # the last index and the offset of such appends
         self._markers: deque[_Marker] = deque()
         self._committed: deque[Entry | Snapshot] = deque()
         self._has_leader = False
@@ -244,7 +251,7 @@ class Consensus:
             has_proposed = self._propose_batch()
             applied_before = self.applied_index
             self._take_readys()
-            self.node.report_full_log(self._unsynced_bytes() >= _UNSYNCED_BYTES_MAX)
+            self.node.report_full_log(self._is_log_full())
             self._campaign_if_alone()
             if has_proposed:
                 self._record_batch()
@@ -258,6 +265,23 @@ class Consensus:
 
     def _unsynced_bytes(self) -> int:
         return self._wal.bytes_written - self._appending[0].offset if self._appending else 0
+
+    def _is_log_full(self) -> bool:
+        """Return whether too many entries wait for their sync, or for being applied.
+
+        Without committed ones, only a further append can end that wait. While a snapshot is being installed,
+        `StallGuard` has a wider bound.
+        """
+        applied, unapplied = self.applied_index, self._unapplied
+        while unapplied and unapplied[0][0] <= applied:
+            unapplied.popleft()
+        if self._unsynced_bytes() >= _UNSYNCED_BYTES_MAX:
+            return True
+        is_installing = self._busy and applied == self.begun_anew_at
+        if not unapplied or applied >= self.node.committed_index or is_installing:
+            return False
+        objects_bytes = ENTRY_OBJECT_BYTES * (self.node.last_index - applied)
+        return self._wal.bytes_written - unapplied[0][1] + objects_bytes >= UNAPPLIED_BYTES_MAX
 
     def _follow_leader(self) -> None:
         """Report that the leader is heard again, and pass forwarded proposals on to a successor."""
@@ -486,9 +510,10 @@ class Consensus:
         self._storage.append(ready.entries)
         if ready.hard_state is not None:
             self._storage.set_hard_state(ready.hard_state)
+        offset = self._wal.bytes_written
         if ready.entries:
             self._phases.appended(ready.entries)
-        offset = self._wal.bytes_written
+            self._unapplied.append((ready.entries[-1].index, offset))
         sequence = self._wal.save(ready.hard_state, ready.entries, sync)
         self._appending.append(_Append(sequence, ready, offset))
 
@@ -527,6 +552,8 @@ class Consensus:
                 committed.popleft()
                 continue
             if isinstance(item, Entry) and item.type and not self._is_known_committed(item.index):
+                break
+            if isinstance(item, Entry) and not self._may_apply(item):
                 break
             committed.popleft()
             self.applied_index = item.index

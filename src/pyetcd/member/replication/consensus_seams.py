@@ -64,6 +64,7 @@ class ConsensusListener(NamedTuple):
     """What `Consensus` tells the member, and asks it. Each field is its receiver's own method where there is
     one, so that an entry costs one call."""
 
+    may_apply: Callable[[Entry], bool]  # if not, the entry is asked anew in each turn
     # Gets each committed entry. Returns False if that needs more turns, and then calls `Consensus.resume`.
     apply: Callable[[Entry], bool]
     look_ahead: Callable[[Iterable[Entry | Snapshot]], None]  # is shown what follows such an entry

@@ -4,34 +4,31 @@ Raft only reports that a member needs a snapshot. The state sent is newer than t
 freshly committed, pinned transaction of the database. The message's index, term and membership are read from
 that same transaction, so the message and the database cannot disagree.
 
-The in-memory log is not compacted during a transfer or for half a minute after it. The member needs the
-entries after the snapshot to catch up, and without them it would need another snapshot.
+The in-memory log is not compacted during a transfer, and afterwards for as long again, or at least for half a
+minute. The member needs the entries after the snapshot to catch up, and without them it would need another.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Executor
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
-from pyetcd._native import FAILURES
 from pyetcd.base import logs
 from pyetcd.base.gotext import decimal_size
 from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.peer.seams import SnapshotSource
-from pyetcd.raft import Message, Snapshot, SnapshotMetadata
+from pyetcd.member.replication.spooling import Obstacle, Spooling
+from pyetcd.raft import Message, Node, Snapshot, SnapshotMetadata
 from pyetcd.store.cluster.membership import Membership
 from pyetcd.store.cluster.v2store import membership_json
 from pyetcd.store.storage import schema
 from pyetcd.store.storage.backend import Backend
 from pyetcd.store.storage.bolt import Pin
-from pyetcd.store.storage.bolt.image import Image
 
 HOLD_SECONDS = 30.0
-# As in etcd, a transfer is overdue after this time, unless its size needs longer at this rate.
-_OVERDUE_SECONDS = 30.0
-_EXPECTED_BYTES_PER_SECOND = 100 << 20
+DAMAGED_SECONDS = 10.0  # between attempts with a damaged file, whose bad page a compaction may have freed
 
 _log = logs.get("member")
 
@@ -42,94 +39,49 @@ class Transport(Protocol):
     def send_snapshot(self, message: Message, database: SnapshotSource) -> None: ...
 
 
-class GaveWay(OSError):
-    """A transfer has lost its pin, which would have made the database file grow past the quota."""
+class _Sent(NamedTuple):
+    """The last transfer to a member."""
 
-    def __init__(self) -> None:
-        super().__init__("the snapshot was read so slowly that the database would have exceeded its quota")
-
-
-class PinnedDatabase:
-    """Reads the database file of one pinned transaction, for sending over the network.
-
-    The pin keeps pages from being reused, so the log warns again and again while a transfer is overdue.
-    """
-
-    def __init__(
-        self,
-        pinned: Pin | Image,
-        executor: Executor,
-        on_closed: Callable[[], None],
-    ) -> None:
-        self.size = pinned.size
-        self.storage_version = (pinned.get(schema.META, schema.STORAGE_VERSION) or b"").decode()
-        self._pinned = pinned
-        self._executor = executor
-        self._on_closed = on_closed
-        self._closed = False
-        self._warning: asyncio.TimerHandle | None = None  # set by the first read
-
-    async def read(self, offset: int, count: int) -> bytes:
-        """Read `count` bytes of the file, or fewer at its end. Raises GaveWay."""
-        loop = asyncio.get_running_loop()
-        if self._warning is None and not self._closed:
-            self._warn_later(loop, loop.time())
-        try:
-            data = await loop.run_in_executor(self._executor, self._pinned.read, offset, count)
-        except FAILURES:
-            if not self._pinned.has_given_way:
-                raise
-        if self._pinned.has_given_way:
-            raise GaveWay
-        return data
-
-    def _warn_later(self, loop: asyncio.AbstractEventLoop, began: float) -> None:
-        seconds = max(_OVERDUE_SECONDS, self.size / _EXPECTED_BYTES_PER_SECOND)
-        self._warning = loop.call_later(seconds, self._warn, loop, began)
-
-    def _warn(self, loop: asyncio.AbstractEventLoop, began: float) -> None:
-        taking = logs.duration(loop.time() - began)
-        fields = {"taking": taking, "bytes": self.size, "size": decimal_size(self.size)}
-        _log.warn("snapshotting taking too long to transfer", fields)
-        self._warn_later(loop, began)
-
-    def close(self) -> None:
-        if not self._closed:
-            self._closed = True
-            if self._warning is not None:
-                self._warning.cancel()
-            self._pinned.close()
-            self._on_closed()
+    applied_index: int
+    ended_at: float
+    hold_seconds: float
 
 
 class SnapshotSender:
     """Sends the snapshots of one member. Use it only on the loop.
 
-    `report(id, ok)` tells raft about a snapshot that failed before it reached the transport. The time for
-    which each database was pinned is appended to `seconds`.
+    The duration of each transfer is appended to `seconds`.
     """
 
     def __init__(
         self,
-        local_id: int,
+        node: Node,
         backend: Backend,
         transport: Transport,
-        executor: Executor,
+        spooling: Spooling,
         spawn: Callable[[Coroutine[None, None, None]], None],
-        report: Callable[[int, bool], None],
         seconds: list[float],
     ) -> None:
         self._pinned_seconds = seconds
-        self._local_id = local_id
+        self._node = node
+        self._local_id = node.id
         self._backend = backend
         self._transport = transport
-        self._executor = executor
+        self._spooling = spooling
         self._spawn = spawn
-        self._report = report
+        self._sent: dict[int, _Sent] = {}
         self.in_flight = 0
 
     def send(self, message: Message) -> None:
         """Send raft's MsgSnap, replacing its snapshot with a current one."""
+        last = self._sent.get(message.to, _Sent(0, -math.inf, 0.0))
+        seconds = asyncio.get_running_loop().time() - last.ended_at
+        if self._backend.database.pages.damage is not None and seconds < DAMAGED_SECONDS:
+            self._node.report_snapshot(message.to, False)
+            return
+        progress = self._node.progress().get(message.to)
+        if seconds < 2 * last.hold_seconds and progress is not None and progress.match >= last.applied_index:
+            self._spooling.note(Obstacle.LOG)
         self.in_flight += 1
         self._spawn(self._send(message))
 
@@ -139,12 +91,12 @@ class SnapshotSender:
         try:
             await self._backend.commit()
             pinned = self._backend.pin(gives_way=True)
-            message.snapshot = self._snapshot_of(pinned)
+            snapshot = message.snapshot = self._snapshot_of(pinned)
         except BaseException:
             if pinned is not None:
                 pinned.close()
             self.in_flight -= 1
-            self._report(message.to, False)
+            self._node.report_snapshot(message.to, False)
             raise
         fields = {
             "from": f"{self._local_id:x}",
@@ -160,9 +112,10 @@ class SnapshotSender:
             took = loop.time() - began
             self._pinned_seconds.append(took)
             _log.info("sent merged snapshot", {**fields, "took": logs.duration(took)})
-            loop.call_later(HOLD_SECONDS, self._release_log)
+            sent = self._sent[message.to] = _Sent(snapshot.index, loop.time(), max(HOLD_SECONDS, took))
+            loop.call_later(sent.hold_seconds, self._release_log)
 
-        self._transport.send_snapshot(message, PinnedDatabase(pinned, self._executor, closed))
+        self._transport.send_snapshot(message, self._spooling.open(pinned, closed))
 
     def _snapshot_of(self, pinned: Pin) -> Snapshot:
         """Describe a pinned transaction as a raft snapshot: its index, term and members."""

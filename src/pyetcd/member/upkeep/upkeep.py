@@ -12,12 +12,14 @@ from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.flow.background import Background
 from pyetcd.member.flow.jobs import Jobs
 from pyetcd.member.peer.defrag import DefragState
-from pyetcd.member.replication.snapshot_out import PinnedDatabase
+from pyetcd.member.replication.pinned_database import PinnedDatabase
+from pyetcd.member.replication.spooling import Spooling
 from pyetcd.member.upkeep.auto_defrag import AutoDefrag
 from pyetcd.member.upkeep.disk_space import DiskSpace
 from pyetcd.proto import errors
 from pyetcd.store.mvcc.hash import KeyValueHash, hash_and_revision
 from pyetcd.store.mvcc.store import Store
+from pyetcd.store.storage.backend import BackendFailed
 from pyetcd.store.storage.bolt.errors import DatabaseCorrupt
 from pyetcd.store.storage.defrag import Defragmentation
 
@@ -41,11 +43,11 @@ class Upkeep:
         )
         self.auto_defrag = AutoDefrag(opened.backend, store.compacted, self.defragment)
         self.disk = DiskSpace(opened)
+        self.spooling = Spooling(opened, background.spawn, loop.time)
         self.hash_seconds: list[float] = []
         self.hash_revision_seconds: list[float] = []
         self.snapshot_seconds: list[float] = []
         self._backend = opened.backend
-        self._executor = opened.executor
         self._store = store
         self._jobs = jobs
         self._background = background
@@ -58,9 +60,9 @@ class Upkeep:
     async def _finish_compaction(self, run: Callable[[], None]) -> None:
         try:
             await self._store.compacted()
-        except DatabaseCorrupt:
-            return  # the compaction has reported it, which ends the member
-        await self._backend.commit()
+            await self._backend.commit()
+        except DatabaseCorrupt, BackendFailed:
+            return  # the compaction or the backend has reported it, which ends the member
         run()
 
     async def used_bytes(self) -> int:
@@ -83,7 +85,7 @@ class Upkeep:
         def closed() -> None:
             self.snapshot_seconds.append(self._loop.time() - begun)
 
-        return PinnedDatabase(pinned, self._executor, closed)
+        return self.spooling.open(pinned, closed)
 
     async def defragment(self) -> None:
         """Release the space of the database's free pages. This continues if the caller is cancelled."""

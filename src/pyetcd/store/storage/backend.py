@@ -119,6 +119,7 @@ class Backend:
         self._rows: list[Rows] = []  # the bulk appends of both buffers
         self._writes = 0
         self._bytes = 0
+        self._frozen_bytes = 0
         self._check_at = 1  # the write count at which the limits are checked next
         bucket = database.state.buckets.get(KEY_BUCKET)
         self._last_key = (database.pages.last_key(bucket) if bucket else None) or b""
@@ -184,6 +185,11 @@ class Backend:
     def pinned_size_bytes(self) -> int:
         """The part of `size_in_use_bytes` that only pins keep in use."""
         return self._database.pinned_pages * self._database.pages.page_size
+
+    @property
+    def uncommitted_bytes(self) -> int:
+        """The size of the buffered writes, which the other sizes do not include yet."""
+        return self._bytes + (0 if self._frozen is None else self._frozen_bytes)
 
     @property
     def packed_bytes(self) -> int:
@@ -572,7 +578,7 @@ class Backend:
             self._timer.cancel()
             self._timer = None
         if self._active:
-            self._frozen = self._active
+            self._frozen, self._frozen_bytes = self._active, self._bytes
             self._active = WriteBuffer()
         self._writes = self._bytes = 0
         self._check_at = 1

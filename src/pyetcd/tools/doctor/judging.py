@@ -35,6 +35,7 @@ CHECKS = (
     replicas.room,
     members.versions,
     members.lag,
+    members.snapshots,
     data.alarms,
     data.damage,
     data.hashes,

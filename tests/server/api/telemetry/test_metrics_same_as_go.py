@@ -325,6 +325,7 @@ def test_real_etcds_families_are_all_there_and_of_the_same_type(pair: Pair) -> N
         "pyetcd_loop_lag_seconds",
         "pyetcd_memory_bytes",
         "pyetcd_proposals_repeated_total",
+        "pyetcd_snapshot_obstacle",
         "pyetcd_stranded",
         "pyetcd_wire_refusals_total",
         "pyetcd_flow_control_total",

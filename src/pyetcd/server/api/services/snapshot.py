@@ -2,8 +2,8 @@
 
 The stream carries the file as of a freshly committed, pinned transaction, followed by its SHA-256.
 `etcdctl snapshot save` stores both, and `snapshot restore` checks them. The wire's backlog bounds memory use.
-The pin is held until the client has read everything or disconnects, or until it would make the file grow past
-the quota, which ends the stream. Each page's checksum is verified before it is sent. Damage ends the stream
+The pin is held until the client has read everything or disconnects, or until the file nears its quota (see
+`member/replication/spooling.py`). Each page's checksum is verified before it is sent. Damage ends the stream
 with etcd's CORRUPT. After an error, the data sent until then is not a valid snapshot.
 
 The stream begins once a running compaction has ended, so that it holds nothing that was compacted away.
@@ -19,7 +19,7 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.base import logs
 from pyetcd.base.gotext import decimal_size
 from pyetcd.member.member import Member
-from pyetcd.member.replication.snapshot_out import GaveWay, PinnedDatabase
+from pyetcd.member.replication.pinned_database import GaveWay, PinnedDatabase
 from pyetcd.member.upkeep.running_compaction import RunningCompaction
 from pyetcd.proto import errors, strict
 from pyetcd.proto.rpc_pb2 import SnapshotRequest

@@ -31,6 +31,20 @@ _REACH_VOTERS = (
     "# Run the doctor at the voters, and mend the network to them.",
     "# If they are gone for good, follow 'A second site' in the manual.",
 )
+_OBSTACLES = {  # the evidence and the cure, by the label `cause`
+    "disk": (
+        "has no disk space for the copy that a slow transfer needs near the quota",
+        "# Give {name} as much free disk space as its quota, or raise --quota-backend-bytes on all members.",
+    ),
+    "writes": (
+        "gets writes that fill its quota sooner than it can copy its database",
+        "# Raise --quota-backend-bytes on all members, delete keys, or write less for a while.",
+    ),
+    "log": (
+        "no longer had the entries after a snapshot when the member asked for them",
+        "# Raise --max-wals on {name}, leave out --snapshot-catchup-entries, or write less for a while.",
+    ),
+}
 
 
 class Outage(NamedTuple):
@@ -283,11 +297,13 @@ def lag(observed: Observed) -> Iterator[Finding]:
         if behind:
             summary = f"{seen.name} is at least {counted(behind, 'entry', 'entries')} behind."
             evidence = tuple(_lag_evidence(seen))
-            cure = (
+            cure: tuple[str, ...] = (
                 "# A member that has just started catches up. Otherwise look at its CPU, disk and network:",
                 "etcdctl top --cluster --once",
                 "# If it stays behind, stop it, and use etcdctl member replace.",
             )
+            if any(snapshots(observed)):
+                cure = ("# Let the snapshots succeed first. A replacement would need one too.",)
             yield Finding("lag", "warning", summary, evidence, cure)
 
 
@@ -300,3 +316,21 @@ def _lag_evidence(seen: Seen) -> Iterator[str]:
         yield "the leader reports this"
     if seen.uptime_seconds:
         yield f"it has run for {period(seen.uptime_seconds)}"
+
+
+def snapshots(observed: Observed) -> Iterator[Finding]:
+    """Report what keeps a member's snapshots from getting through, to a follower or to a backup."""
+    is_awaited = any(
+        observed.is_running(seen) and (not observed.takes_part(seen) or observed.entries_behind(seen))
+        for seen in observed.members
+    )
+    for seen in observed.members:
+        for cause, (evidence, cure) in _OBSTACLES.items():
+            if seen.metrics.whole("pyetcd_snapshot_obstacle", cause=cause) and (is_awaited or cause != "log"):
+                yield Finding(
+                    "snapshots",
+                    "warning",
+                    summary=f"Snapshots of {seen.name} do not get through.",
+                    evidence=(f"{seen.name} {evidence}",),
+                    cure=(cure.format(name=seen.name),),
+                )
