@@ -5,6 +5,7 @@
   and has done. `sightings` only notes rare states.
 * `availability`, `autopilot_rules`, `shadow_rules`, `replica_rules` and `journal` watch the cluster and its
   logs.
+* `harm` watches the alarms and the memory while a member returns, and demands that it serves again.
 * `final` and `archive_history` judge a run after its last fault.
 
 A check may look into a member for what it claims, but takes the truth from elsewhere: from the simulated

@@ -24,7 +24,14 @@ from tests.clusters.history import Violation
 from tests.simulator import rare_states
 from tests.simulator.rare_states import State
 from tests.simulator.runs import shrinking
-from tests.simulator.runs.kinds import has_drills, has_restarts, has_slow_spells, is_careless, run_of
+from tests.simulator.runs.kinds import (
+    has_drills,
+    has_restarts,
+    has_returns,
+    has_slow_spells,
+    is_careless,
+    run_of,
+)
 from tests.simulator.runs.plan import PILOTED_EVERY
 from tests.simulator.runs.with_faults import Report
 from tests.simulator.world.patches import install, prepare
@@ -86,6 +93,8 @@ def main(arguments: list[str]) -> int:
             seeds = filter(has_slow_spells, seeds)
         if options.restarts:
             seeds = filter(has_restarts, seeds)
+        if options.returns:
+            seeds = filter(has_returns, seeds)
         return _many(seeds, options)
 
 
@@ -99,6 +108,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--drills", action="store_true", help="only the seeds that drill the autopilot")
     parser.add_argument("--slow-disks", action="store_true", help="only the seeds whose disks stay slow")
     parser.add_argument("--restarts", action="store_true", help="only the seeds that play restarts")
+    parser.add_argument("--returns", action="store_true", help="only the seeds in which members return")
     parser.add_argument("--states", action="store_true", help="count the runs that enter each rare state")
     parser.add_argument("--keep-going", action="store_true", help="name every seed that fails")
     parser.add_argument("--run-seconds", type=float, default=RUN_SECONDS, help="virtual time of each run")

@@ -21,6 +21,7 @@ MODULES = (
     "stalled_disks",
     "bad_disks",
     "restarts",
+    "returns",
     "archive",
     "shared_archive",
     "healing",

@@ -50,7 +50,7 @@ TINY: Sequence[Limits] = (
     _of("member.upkeep.compactor", REVISION_INTERVAL_SECONDS=1.0, SIZE_RETRY_SECONDS=2.0),
     _of("member.replication.ahead", WRITE_BYTES=1 << 20),
     _of("member.replication.consensus", WAITING_BYTES_MAX=2000),
-    _of("member.replication.consensus", _UNSYNCED_BYTES_MAX=32 << 10),
+    _of("member.replication.consensus", _UNSYNCED_BYTES_MAX=32 << 10, UNAPPLIED_BYTES_MAX=32 << 10),
     _of("member.replication.pacing", _BUSY_ENTRIES_PER_SECOND=1),
     _of("member.client_requests.reads", _BUSY_READS_PER_SECOND=1),
     _of("member.client_requests.reads", _UNCONFIRMED_MAX=2),

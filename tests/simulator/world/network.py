@@ -1,4 +1,4 @@
-"""The simulated network: latency, cut links and broken connections.
+"""The simulated network: latency, narrow and cut links and broken connections.
 
 Data travels in a `Flow`, which is one direction of one connection. As in TCP it arrives in order, after the
 link's delay, and is held back while the link is cut. Rules that hold here:
@@ -29,6 +29,7 @@ class Link:
         self.held: list[Flow] = []
         self.normal_seconds = LATENCY_SECONDS if ends[0] != ends[1] else LATENCY_SECONDS / 10
         self.seconds = self.normal_seconds
+        self.bytes_per_second = 0.0  # of each connection, if not 0
         self.loss = 0.0  # the share of its packets that are lost, and sent again
         self.sent_at = -1.0  # the latest send
         self.arrival = 0.0  # and when it arrives
@@ -176,6 +177,8 @@ class Flow(Event):
         when = network.arrival(self.link)
         if self._queue:
             when = max(when, self._queue[-1].arrival)
+        if self.link.bytes_per_second:
+            when += size / self.link.bytes_per_second
         self._queue.append(_Item(when, size, what, data))
         self.unsent += size
         if self._busy_for is None:
