@@ -96,6 +96,11 @@ def test_nothing_is_defragmented_for_little_gain_or_without_a_leader(
     assert not database.starts
 
 
+class NoTombstones:
+    async def size_bytes(self) -> int:
+        return 0
+
+
 class FullDatabase(Database):
     """Has raised NOSPACE at a quota of 100 MB. Writes overlap the first `in_vain` defragmentations."""
 
@@ -127,6 +132,7 @@ class FullDatabase(Database):
             now,
             always_fits,
             lambda: False,
+            NoTombstones(),
         )
         await for_seconds(seconds, disarming.for_ever(DISARM_CHECK_SECONDS, math.inf))
 
@@ -159,7 +165,16 @@ def test_only_a_gain_near_the_quota_is_worth_an_early_defragmentation(
     )
     database.active = lambda kind: []
     disarming = Disarming(
-        1, 100 * MB, database, database, database.defragment, None, lambda: 0.0, always_fits, lambda: False
+        1,
+        100 * MB,
+        database,
+        database,
+        database.defragment,
+        None,
+        lambda: 0.0,
+        always_fits,
+        lambda: False,
+        NoTombstones(),
     )
     run(for_seconds(600, disarming.for_ever(DISARM_CHECK_SECONDS, early_bytes=80 * MB)))
     assert len(database.starts) == count

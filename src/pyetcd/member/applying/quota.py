@@ -1,6 +1,8 @@
 """The space quota: estimates the cost of a request, and checks that the database has room for it.
 
 Costs are etcd's estimates (storage/quota.go's constants), so that a member refuses when a Go member would.
+There is one exception. A compaction keeps the tombstones of its own revision, and only a compaction at a
+later one frees them. So if they keep the database full, it has room for that one revision.
 """
 
 from __future__ import annotations
@@ -10,11 +12,13 @@ from typing import Final
 
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, PutRequest, RequestOp, TxnRequest
+from pyetcd.store.mvcc.store import Store
 from pyetcd.store.storage.backend import Backend
 
 DEFAULT_BYTES = 2 << 30
 LEASE_COST: Final = 64
 KEY_COST: Final = 256
+ROOM_SHARE: Final = 0.9  # of the quota; a fuller database would soon raise the alarm
 
 Admit = Callable[[Request], None]  # raises EtcdError to refuse a write
 
@@ -63,12 +67,13 @@ class Quota:
     """The room left in this member's database."""
 
     def __init__(
-        self, backend: Backend, limit: int | None, max_request_bytes: int, admit: Admit | None
+        self, backend: Backend, store: Store, limit: int | None, max_request_bytes: int, admit: Admit | None
     ) -> None:
         self.limit_bytes = limit
         self.on_exceeded: Callable[[], None] = lambda: None  # `Writes.raise_no_space`
         self.admit = admit
         self._backend = backend
+        self._store = store
         self._dearest = dearest(max_request_bytes)
         self._max_request_bytes = max_request_bytes
         self._room = 0
@@ -98,4 +103,9 @@ class Quota:
         if self._room_as_of != self._backend.commits:  # only a commit changes the size
             self._room_as_of = self._backend.commits
             self._room = self.limit_bytes - self._backend.size_bytes
-        return cost < self._room
+        if cost < self._room:
+            return True
+        return (
+            self._store.keeps_latest_tombstones
+            and self._backend.size_in_use_bytes > ROOM_SHARE * self.limit_bytes
+        )

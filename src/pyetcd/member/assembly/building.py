@@ -158,7 +158,9 @@ class Parts:
             on_failure=self._abort,
         )
         self._build_state(config, opened, tokens)
-        self.quota = Quota(self.backend, config.quota_limit_bytes, config.max_request_bytes, admit)
+        self.quota = Quota(
+            self.backend, self.store, config.quota_limit_bytes, config.max_request_bytes, admit
+        )
         self.incarnation_guard.begin(self.store.revision, self.state)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)

@@ -51,7 +51,7 @@ from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.retries import TOO_LATE
-from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest, PutRequest, TxnRequest
+from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
 from pyetcd.store.auth.caller import ANONYMOUS, LEADERS_OWN, NOBODY, Caller
@@ -443,6 +443,15 @@ class Writes:
         except asyncio.CancelledError:
             self._give_up({waiter.data})
             raise
+
+    async def request_as_root(self, kind: int, request: PutRequest | DeleteRangeRequest) -> None:
+        """Write a key for this member's own upkeep. No quota or limit refuses that, but an alarm does."""
+        outcome: Outcome[Answer] = Outcome(self._loop)
+        tag, payload, done = varint(kind << 3 | 2), request.SerializeToString(), partial(_settle, outcome)
+        now, caller = self._clock(), self._auth.root()
+        self._consensus.propose(self._waiters.add(kind, tag, payload, request, done, None, now, caller))
+        self._turn.soon()
+        await outcome.wait()
 
     def proposal_failed(self, waiter: Waiter[Any]) -> None:
         """Record a dropped proposal's duration. etcd counts a timeout as a success."""

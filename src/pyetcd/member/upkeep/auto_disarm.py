@@ -5,6 +5,9 @@ every member defragments during the alarm once compactions have removed enough, 
 next alarm. That counts free pages and half-empty ones alike. Each member then clears its own alarm, and never
 that of another. A defragmentation makes no room if it fails, or if it overlaps the last writes or their
 deletion. The next one follows after a pause that doubles each time.
+
+The tombstones of a large deletion come first, because no defragmentation removes them. Freeing them may take
+a write, which every alarm refuses. So each member clears its own for that, and the last one writes.
 """
 
 from __future__ import annotations
@@ -16,13 +19,14 @@ from typing import Protocol
 
 from pyetcd.base import logs
 from pyetcd.member.applying.alarms import Alarms
+from pyetcd.member.applying.quota import ROOM_SHARE
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest
+from pyetcd.proto.tombstones import WORTH_SHARE
 from pyetcd.store.storage.backend import BackendFailed
 from pyetcd.store.storage.bolt import DatabaseError
 
 DISARM_CHECK_SECONDS = 1.0
-ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
 GAIN_SHARE = 0.05  # of the file; a smaller gain is worth no defragmentation before the alarm
 FIRST_PAUSE_SECONDS = 1.0  # after a defragmentation that made no room
 DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-defrag`
@@ -41,6 +45,15 @@ class Sizes(Protocol):
     def packed_bytes(self) -> int: ...
 
 
+class Tombstones(Protocol):
+    """See `KeptTombstones`."""
+
+    @property
+    def need_a_write(self) -> bool: ...
+    async def size_bytes(self) -> int: ...
+    async def free(self) -> None: ...
+
+
 class Disarming:
     """Clears this member's alarm NOSPACE when there is room again. Run `for_ever`."""
 
@@ -55,6 +68,7 @@ class Disarming:
         clock: Callable[[], float],
         fits: Callable[[], Awaitable[bool]],
         is_learner: Callable[[], bool],
+        tombstones: Tombstones,
     ) -> None:
         """`send` puts a request through the log. Without it, the alarm is left to the operator.
 
@@ -62,6 +76,7 @@ class Disarming:
         defragments without an alarm, because the autopilot lets it raise none, and does not promote it.
         """
         self._is_learner = is_learner
+        self._tombstones = tombstones
         self._quota_bytes = quota_bytes
         self._fits = fits
         self._member_id = member_id
@@ -77,6 +92,7 @@ class Disarming:
     async def for_ever(self, check_seconds: float, early_bytes: float) -> None:
         """With `early_bytes`, defragment before the alarm too, once more is in use or the file is full."""
         backend = self._backend
+        has_had_alarm = False  # since the file became full; freeing tombstones clears the alarm early
         while True:
             await asyncio.sleep(check_seconds)
             size, used, packed = backend.size_bytes, backend.size_in_use_bytes, backend.packed_bytes
@@ -89,14 +105,33 @@ class Disarming:
             is_early = early_bytes < math.inf and is_pressed and gain > size * GAIN_SHARE
             delays_vote = packed < self._quota_bytes <= size and self._is_learner()
             alarms = self._alarms.active(NOSPACE)
+            has_had_alarm = is_full and (has_had_alarm or bool(alarms))
             try:
-                if self._send and not is_full and any(alarm.memberID == self._member_id for alarm in alarms):
+                if (alarms or is_pressed) and await self._free_tombstones():
+                    continue
+                if self._send and not is_full and self._has_own_alarm():
                     await self._disarm(self._send)
-                elif delays_vote or ((is_early or (alarms and is_full)) and packed <= self._room_bytes):
+                elif delays_vote or ((is_early or has_had_alarm) and packed <= self._room_bytes):
                     await self._give_back()
             except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
                 text = error.message if isinstance(error, EtcdError) else str(error)
                 _log.warn("failed to clear or avert the alarm NOSPACE; will try again", {"error": text})
+
+    def _has_own_alarm(self) -> bool:
+        return any(alarm.memberID == self._member_id for alarm in self._alarms.active(NOSPACE))
+
+    async def _free_tombstones(self) -> bool:
+        """Free the tombstones that a compaction has kept, if that makes room. Return whether it did."""
+        tombstones = self._tombstones
+        size = 0 if self._is_learner() else await tombstones.size_bytes()
+        if size < WORTH_SHARE * self._quota_bytes or self._backend.packed_bytes - size > self._room_bytes:
+            return False
+        if tombstones.need_a_write and self._send and self._has_own_alarm():
+            await self._disarm(self._send)
+        if tombstones.need_a_write and self._alarms.active(NOSPACE):
+            return False
+        await tombstones.free()
+        return True
 
     async def _give_back(self) -> None:
         if self._clock() < self._paused_until or not await self._fits():

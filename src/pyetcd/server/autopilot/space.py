@@ -14,6 +14,7 @@ from pyetcd.base.gotext import decimal_size
 from pyetcd.member.member import Member
 from pyetcd.member.upkeep.auto_disarm import DISARM_CHECK_SECONDS, Disarming
 from pyetcd.member.upkeep.chores import by_size, compact_at, defragmenting, may_compact
+from pyetcd.member.upkeep.tombstones import KeptTombstones
 from pyetcd.proto.rpc_pb2 import AlarmRequest
 from pyetcd.server.autopilot.decisions import COMPACTING_LEVEL, CROWDED_LEVEL
 from pyetcd.server.autopilot.logbook import REPEAT_SECONDS, Action, Logbook
@@ -78,6 +79,7 @@ class Space:
             clock=self._clock,
             fits=self._copy_fits,
             is_learner=lambda: member.is_learner,
+            tombstones=KeptTombstones(member.state.store, member.writes, self._compact_tombstones),
         )
         seconds = POLL_SECONDS if member.config.autopilot else DISARM_CHECK_SECONDS
         crowded_bytes = CROWDED_LEVEL * self._quota_bytes if averts_alarm else math.inf
@@ -115,6 +117,11 @@ class Space:
         percent = 100 * self._backend.size_in_use_bytes // self._quota_bytes
         await compact_at(self._member.writes, revision)
         why = f"{percent}% of the quota was in use"
+        self._logbook.note(Action.COMPACT, f"compacted the history before revision {revision}, because {why}")
+
+    async def _compact_tombstones(self, revision: int) -> None:
+        await compact_at(self._member.writes, revision)
+        why = "the tombstones of a large deletion filled the database"
         self._logbook.note(Action.COMPACT, f"compacted the history before revision {revision}, because {why}")
 
     async def _copy_fits(self) -> bool:

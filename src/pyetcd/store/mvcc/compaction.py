@@ -114,6 +114,10 @@ class Compactor:
         self._last.add_done_callback(self._tasks.discard)
         self._last.add_done_callback(_tell_failure)
 
+    @property
+    def is_idle(self) -> bool:
+        return not self._tasks
+
     async def finished(self) -> None:
         """Wait until every accepted compaction has finished or was stopped.
 

@@ -142,6 +142,12 @@ class Store:
         return self._reader.kept_revision
 
     @property
+    def keeps_latest_tombstones(self) -> bool:
+        """Whether all history is gone but the latest revision's tombstones, which a compaction must keep."""
+        is_compacted = self.compact_revision == self.revision and self._compactor.is_idle
+        return is_compacted and self._index.records > self.key_count
+
+    @property
     def is_compaction_held(self) -> bool:
         """Whether a compaction must wait for a read of an older revision."""
         return self._reader.pins.has_below(self._reader.compact_revision)
