@@ -71,6 +71,7 @@ nav:
           - Proxies: operations/proxies.md
       - Back up and restore:
           - Backups and checks: operations/backup.md
+          - Somebody deleted my keys: operations/undo.md
           - Continuous archive: operations/archive.md
           - Restoring a cluster: operations/restore.md
           - How data can be lost: operations/data-loss.md

@@ -122,7 +122,8 @@ def test_space_accounts_for_history_and_the_whole_file(
         (b"/big/", stored(*client.list("/big/")), 0),
     ]
     assert found.most_history[0] == explore.KeyHistory(b"/jobs/a", replaced)
-    assert found.total.taken + found.database.other + found.database.free == found.database.size
+    file = found.database
+    assert found.total.taken + file.tombstones + file.leases + file.other + file.free == file.size
     assert (found.replayed.is_whole, found.database.quota) == (True, 2 << 30)
     assert measured(b"/gone/").total.history == gone
 

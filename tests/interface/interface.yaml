@@ -55,7 +55,7 @@ command etcdctl alarm list: --help -h=help
 command etcdctl apply: --dry-run --help --print --prune -h=help
 command etcdctl archive: --help -h=help
 command etcdctl archive base: --help -h=help
-command etcdctl archive log: --archive-key-file --deletions --from --help --since --timeline -h=help
+command etcdctl archive log: --archive-key-file --by-user --deletions --from --help --since --timeline -h=help
 command etcdctl archive status: --cluster --help -h=help
 command etcdctl auth: --help -h=help
 command etcdctl auth disable: --help -h=help
@@ -106,8 +106,8 @@ command etcdctl member update: --help --peer-urls -h=help
 command etcdctl move-leader: --help -h=help
 command etcdctl options: --help -h=help
 command etcdctl put: --help --ignore-lease --ignore-value --lease --prev-kv --ttl -h=help
-command etcdctl revert: --archive-key-file --by-user --diff --dry-run --from --help --restore-expired --timeline
-  --to-revision --to-time -h=help
+command etcdctl revert: --archive-key-file --by-user --diff --dry-run --from --help --one-key --restore-expired
+  --restore-locks --timeline --to-revision --to-time -h=help
 command etcdctl role: --help -h=help
 command etcdctl role add: --help -h=help
 command etcdctl role delete: --help -h=help
@@ -121,6 +121,8 @@ command etcdctl space: --depth --help --history --limit --separator -h=help
 command etcdctl top: --cluster --depth --help --interval --once --prefixes -h=help
 command etcdctl txn: --help --interactive -h=help -i=interactive
 command etcdctl ui: --archive-key-file --from --help --no-browser --port --timeline --write -h=help
+command etcdctl undo: --archive-key-file --diff --dry-run --from --help --prefix --restore-expired --restore-locks
+  --timeline -h=help
 command etcdctl user: --help -h=help
 command etcdctl user add: --help --interactive --new-user-password --no-password -h=help
 command etcdctl user delete: --help -h=help
@@ -683,6 +685,7 @@ python pyetcd.explore: Conflict ExportReport(count=,size=,warnings=) Monitor(cli
   plan_revert(client,prefix,past) prepare_revert(client,prefix,revision,archived=,*,only_archived=)
   readable(client,prefix=) rights(client) save(client,key,value,*,mod_revision,ttl=,lease=)
   search(client,text,prefix=,*,in_values=,start=) space(client,prefix=,*,separator=,depth=,most=,history=)
+  plan_undo(client,revisions,prefix=,archived=) with_locks(plan)
   with_expired(plan) write(client,changes,*,allow_kubernetes=) write_revert(client,plan)
 python pyetcd.explore:Conflict: current original
 python pyetcd.explore.keys:Page: entries next

@@ -1,13 +1,14 @@
 """Answers the questions that people ask about a cluster, and makes their changes safely.
 
-`etcdctl ui`, `keys`, `space` and `revert` are built on it. The functions take a blocking client, and work
-with any etcd. Keys are read in pages. Long work is a generator of `Progress`. docs/explore.md is the manual.
+`etcdctl ui`, `keys`, `space`, `undo` and `revert` are built on it. The functions take a blocking client, and
+work with any etcd. Keys are read in pages. Long work is a generator of `Progress`. docs/explore.md is the
+manual.
 
 Start at `cursor`, which reads keys page by page.
 """
 
 from pyetcd.explore.access import Access, Accounts, Grant, Rights, accounts, readable, rights
-from pyetcd.explore.changes import Change, RevertPlan, Written, compare, plan_revert, write
+from pyetcd.explore.changes import Change, Left, RevertPlan, Written, compare, plan_revert, write
 from pyetcd.explore.editing import Conflict, delete, delete_prefix, save
 from pyetcd.explore.fields import FieldChange, changed_fields
 from pyetcd.explore.files.exporting import ExportReport, export
@@ -18,8 +19,9 @@ from pyetcd.explore.moments import Deleted, Deletion, Moment, Moments, deleted_k
 from pyetcd.explore.observing.overview import MemberState, Monitor, Overview
 from pyetcd.explore.past import Revision, history
 from pyetcd.explore.replay import Stretch
-from pyetcd.explore.reverting import RevisionGone, prepare_revert, with_expired, write_revert
+from pyetcd.explore.reverting import RevisionGone, prepare_revert, with_expired, with_locks, write_revert
 from pyetcd.explore.spans import Span
+from pyetcd.explore.undoing import plan_undo
 from pyetcd.explore.usage import Database, KeyHistory, Space, Usage, space
 from pyetcd.explore.values import Decoded, decode, diff, encode, is_kubernetes, key_text, parse_key
 from pyetcd.explore.work import Progress, Refused, Work, finish
@@ -44,6 +46,7 @@ __all__ = [
     "KeyHistory",
     "LeaseInfo",
     "LeasePage",
+    "Left",
     "MemberState",
     "Moment",
     "Moments",
@@ -85,6 +88,7 @@ __all__ = [
     "parse_import",
     "parse_key",
     "plan_revert",
+    "plan_undo",
     "prepare_revert",
     "readable",
     "rights",
@@ -92,6 +96,7 @@ __all__ = [
     "search",
     "space",
     "with_expired",
+    "with_locks",
     "write",
     "write_revert",
 ]

@@ -1,12 +1,12 @@
-"""Plans changes to many keys, for an import or a revert, and writes them in guarded transactions."""
+"""Plans changes to many keys, for an import, a revert or an undo, and writes them in guarded transactions."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import chain
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from pyetcd.client import txn
 from pyetcd.client.blocking.client import Client
@@ -52,24 +52,72 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """`conflicts` are the keys that were skipped, because they or their leases changed after the plan."""
+    """`conflicts` are the keys that were skipped, because they or their leases changed after the plan.
+
+    `revisions` are those of all the writes, so undoing them takes the writes back.
+    """
 
     count: int
     conflicts: list[bytes]
+    revisions: list[int] = field(default_factory=list)
+
+    @property
+    def revision(self) -> int:
+        return self.revisions[-1] if self.revisions else 0
+
+
+class Left(NamedTuple):
+    """A key that an undo leaves, because a later `revision` has put this `value` or, for None, deleted it."""
+
+    key: bytes
     revision: int
+    value: bytes | None
 
 
 @dataclass(frozen=True, slots=True)
 class RevertPlan:
-    """The `changes` that lead from `revision` back to the past.
+    """The `changes` that lead from `revision` back to the past, and what is left out.
 
     `expired` would restore keys whose leases have ended since. They would have no lease, and stay for ever.
+    `locks` would change keys that are named after their leases, as those of locks and elections are. A
+    deletion would admit a second holder, and a return would block the waiters. A plan is `restricted` if it
+    covers only the keys that the user may read.
     """
 
     changes: list[Change]
     expired: list[Change]
     revision: int
     from_archive: bool = False
+    locks: list[Change] = field(default_factory=list)
+    left: list[Left] = field(default_factory=list)
+    restricted: bool = False
+
+    @property
+    def restorable_locks(self) -> list[Change]:
+        """The `locks` that bring back a deleted key whose lease still lives."""
+        return [change for change in self.locks if change.action == "create" and change.lease]
+
+    def add(
+        self, key: bytes, then: KeyValue | None, now: KeyValue | None, lease_info: Callable[[int], object]
+    ) -> None:
+        """Plan one key's way back. `lease_info` returns None for a lease that has ended."""
+        if not differ(then, now):
+            return
+        has_ended = bool(then and then.lease and lease_info(then.lease) is None)
+        change = (
+            _change(key, now, then.value, 0 if has_ended else then.lease) if then else _change(key, now, None)
+        )
+        if any(kv and is_contender(kv) for kv in (then, now)):
+            self.locks.append(change)
+        elif not has_ended:
+            self.changes.append(change)
+        elif change.old != change.new:
+            self.expired.append(change)
+
+
+def differ(one: KeyValue | None, other: KeyValue | None) -> bool:
+    """Return whether two states of a key differ in existence, value or lease."""
+    return (one and (one.value, one.lease)) != (other and (other.value, other.lease))
 
 
 def compare(client: Client, items: Mapping[bytes, bytes]) -> Work[list[Change]]:
@@ -83,30 +131,34 @@ def compare(client: Client, items: Mapping[bytes, bytes]) -> Work[list[Change]]:
         yield Progress(at + len(changes), len(keys), changes)
 
 
-def plan_revert(client: Client, prefix: bytes, past: int | Iterable[KeyValue]) -> Work[RevertPlan]:
-    """Compare a prefix with its `past`: a revision, or the keys of that time in order. Skip locks.
+def plan_revert(
+    client: Client, prefix: bytes, past: int | Iterable[KeyValue], *, one_key: bool = False
+) -> Work[RevertPlan]:
+    """Compare a prefix with its `past`: a revision, or the keys of that time in order.
 
-    Each step has the plan so far. Raises Compacted, FutureRevision and Refused.
+    With `one_key`, compare only the key of that name. Each step has the plan so far. Raises Compacted,
+    FutureRevision and Refused.
     """
+    if isinstance(past, int) and past < 1:
+        raise Refused(f"the revision must be at least 1, not {past}")
+    lease_info = cache(client.leases.info)
+    if one_key:
+        if not prefix:
+            raise Refused("the key must not be empty")
+        present = client.range(prefix)
+        plan = RevertPlan([], [], present.revision, from_archive=not isinstance(past, int))
+        old = client.range(prefix, revision=past).items if isinstance(past, int) else past
+        plan.add(prefix, next((kv for kv in old if kv.key == prefix), None), present.first, lease_info)
+        yield Progress(1, 1, plan)
+        return
     cursor = Cursor(client, prefix, revision=0)
     if cursor.restricted:
         raise Refused("permission denied: you may read only a part of this prefix")
     plan = RevertPlan([], [], cursor.revision, from_archive=not isinstance(past, int))
     if isinstance(past, int):
-        if past < 1:
-            raise Refused(f"the revision must be at least 1, not {past}")
         past = chain.from_iterable(Cursor(client, prefix, revision=past).pages())
-    lease_info = cache(client.leases.info)
     for number, (key, then, now) in enumerate(_paired(iter(past), chain.from_iterable(cursor.pages()))):
-        if any(kv and is_contender(kv) for kv in (then, now)):
-            pass  # a deletion would admit a second holder, and a return would block the waiters
-        elif then is None:
-            plan.changes.append(_change(key, now, None))
-        elif then.lease and not (now and now.lease == then.lease) and lease_info(then.lease) is None:
-            if now is None or now.value != then.value:
-                plan.expired.append(_change(key, now, then.value, 0))
-        elif now is None or (now.value, now.lease) != (then.value, then.lease):
-            plan.changes.append(_change(key, now, then.value, then.lease))
+        plan.add(key, then, now, lease_info)
         if number % WRITES_MAX == 0:
             yield cursor.progress(plan)
     yield cursor.progress(plan)
@@ -123,14 +175,15 @@ def write(client: Client, changes: Sequence[Change], *, allow_kubernetes: bool =
 
 def write_checked(client: Client, changes: Iterable[Change], total: int) -> Work[Written]:
     """Write `total` changes that the caller has checked. Only those of one transaction are held in memory."""
-    written = Written(0, [], 0)
+    written = Written(0, [])
     yield Progress(0, total, written)
     for whole in _batches(changes):
         batches = [whole]
         while batches:
             batch = batches.pop()
             if revision := _commit(client, batch):
-                written = Written(written.count + len(batch), written.conflicts, revision)
+                written.revisions.append(revision)
+                written = replace(written, count=written.count + len(batch))
             elif len(batch) == 1:
                 written.conflicts.append(batch[0].key)
             else:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import re
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import groupby
 
@@ -14,6 +17,7 @@ from pyetcd.explore.work import Refused, Work
 
 PAGE_SECONDS = 0.4  # this long after its first keys, a listing returns the entries that it has
 START_BYTES = 200
+_JSON_ESCAPES = re.compile(r'(?:\\u[0-9a-fA-F]{4}|\\["\\/])+')
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,20 +102,24 @@ def list_keys(
 def search(
     client: Client, text: str, prefix: bytes = b"", *, in_values: bool = True, start: bytes = b""
 ) -> Work[list[Entry]]:
-    """Find the keys whose name or value contains `text`, ignoring case. Each step has the new matches.
-
-    The text counts both as it is, and with the escapes of `key_text`.
-    """
-
-    def folded(data: bytes) -> str:
-        return data.decode("utf-8", "surrogateescape").casefold()
-
-    wanted = {text.casefold(), folded(parse_key(text))}
-
-    def contains(data: bytes) -> bool:
-        return any(map(folded(data).__contains__, wanted))
-
-    cursor = Cursor(client, prefix, start=start)
+    """Find the keys whose name or value contains `text`, ignoring case. Each step has the new matches."""
+    cursor, contains = Cursor(client, prefix, start=start), containing(text)
     for page in cursor.pages():
         found = [Entry.of(kv) for kv in page if contains(kv.key) or (in_values and contains(kv.value))]
         yield cursor.progress(found)
+
+
+def containing(text: str) -> Callable[[bytes], bool]:
+    """Return a test for whether a key or a value contains `text`, ignoring case.
+
+    The text counts both as it is, and with the escapes of `key_text`. The data counts both as it is, and
+    with JSON's escapes read, because that is how it is shown.
+    """
+    wanted = {text.casefold(), parse_key(text).decode("utf-8", "surrogateescape").casefold()}
+
+    def contains(data: bytes) -> bool:
+        stored = data.decode("utf-8", "surrogateescape")
+        forms = {stored, _JSON_ESCAPES.sub(lambda match: json.loads(f'"{match[0]}"'), stored)}
+        return any(each in form for form in map(str.casefold, forms) for each in wanted)
+
+    return contains

@@ -1,14 +1,15 @@
 """Finds what happened under a prefix in the history that the cluster keeps: moments, and deleted keys.
 
-etcd records no times, so a moment is a run of revisions. A loop that deletes keys one by one is one moment,
-even if other folders were written meanwhile.
+A moment is one revision, so that undoing it takes nothing else along. Only a series is joined: one author's
+small deletions in one folder, as from a loop, even if other folders were written meanwhile.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from dataclasses import dataclass, field
-from functools import partial
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from heapq import nlargest
 from itertools import groupby
 
@@ -17,43 +18,52 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import Event
 from pyetcd.explore.changes import READS_MAX
 from pyetcd.explore.cursor import Cursor
+from pyetcd.explore.keys import containing
 from pyetcd.explore.replay import Stretch, over_kept_history, replay
+from pyetcd.explore.values import common_start
 from pyetcd.explore.work import Progress, Work
 
-GAP_REVISIONS = 20  # a run ends after so many revisions elsewhere
+GAP_REVISIONS = 20  # a series ends after so many revisions elsewhere
 LATEST_MAX, DELETIONS_MAX = 100, 5
+FOLDER_SHARE = 20  # of the latest moments; a busy folder gets more only if the others leave room
 LARGE_DELETION_KEYS = 10
 DELETED_KEYS_MAX = 500
+
+type Deleter = Callable[[int, bytes], str | None]
+"""Names the author who deleted a key in a revision, or returns None if that is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """Changes of one kind in the revisions `first` to `last`. `keys` is how all their keys start."""
+    """The changes of some `revisions`. `keys` is how all their keys start.
 
-    first: int
-    last: int
+    A series `may_be_shared` if authentication is on and nothing tells its users. It is then only among the
+    large deletions, and each of its revisions is a moment too.
+    """
+
+    revisions: tuple[int, ...]
     keys: bytes
     is_one_key: bool
     created: int
     changed: int
     deleted: int
     first_key: bytes = field(default=b"", compare=False)  # one that revision `first` has changed
+    may_be_shared: bool = False
 
     @property
-    def kinds(self) -> tuple[bool, ...]:
-        return self.created > 0, self.changed > 0, self.deleted > 0
+    def first(self) -> int:
+        return self.revisions[0]
 
-    def plus(self, later: Moment) -> Moment:
-        return Moment(
-            self.first,
-            later.last,
-            _common_start([self.keys, later.keys]),
-            self.is_one_key and later.is_one_key and self.keys == later.keys,
-            self.created + later.created,
-            self.changed + later.changed,
-            self.deleted + later.deleted,
-            self.first_key,
-        )
+    @property
+    def last(self) -> int:
+        return self.revisions[-1]
+
+    @property
+    def is_small_deletion(self) -> bool:
+        return not (self.created or self.changed) and self.deleted < LARGE_DELETION_KEYS
+
+    def folder(self, separator: bytes) -> bytes:
+        return self.keys[: self.keys.rfind(separator) + 1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,44 +90,88 @@ class Deleted:
     replayed: Stretch
 
 
-def moments(client: Client, prefix: bytes, *, separator: bytes = b"/", whole: bool = False) -> Work[Moments]:
+def moments(
+    client: Client,
+    prefix: bytes,
+    *,
+    separator: bytes = b"/",
+    whole: bool = False,
+    deleter: Deleter | None = None,
+) -> Work[Moments]:
     """Read the latest part of the history, or the `whole`. Each step has the moments so far."""
-    cursor = Cursor(client, prefix)
-    yield from over_kept_history(client, cursor, partial(_moments, client, cursor, separator), whole=whole)
+    cursor, has_users = Cursor(client, prefix), cache(client.auth.enabled)
+
+    def author_of(deletion: Moment) -> str | None:
+        author = deleter(deletion.first, deletion.first_key) if deleter else None
+        return "" if author is None and not has_users() else author
+
+    read = partial(_moments, client, cursor, separator, author_of)
+    yield from over_kept_history(client, cursor, read, whole=whole)
 
 
-def _moments(client: Client, cursor: Cursor, separator: bytes, chosen: Stretch) -> Work[Moments]:
+def _moments(
+    client: Client,
+    cursor: Cursor,
+    separator: bytes,
+    author_of: Callable[[Moment], str | None],
+    chosen: Stretch,
+) -> Work[Moments]:
     found = Moments([], [], chosen)
-    yield Progress(0, found.replayed.revisions, found)
-    running: dict[bytes, Moment] = {}  # by folder
-    for done, events in replay(client, cursor, found.replayed):
-        ended = []
+    yield Progress(0, chosen.revisions, found)
+    running: dict[bytes, list[Moment]] = {}  # each folder's latest small deletions
+    for done, events in replay(client, cursor, chosen):
+        ended: list[Moment] = []
         for _, together in groupby(events, lambda event: event.revision):
             moment = _moment(list(together))
-            folder = moment.keys[: moment.keys.rfind(separator) + 1]
-            if before := running.get(folder):
-                if before.kinds == moment.kinds and 0 < moment.first - before.last <= GAP_REVISIONS:
-                    moment = before.plus(moment)
-                else:
-                    ended.append(before)
-            running[folder] = moment
+            folder = moment.folder(separator)
+            run = running.get(folder)
+            if run and not (moment.is_small_deletion and 0 < moment.first - run[-1].last <= GAP_REVISIONS):
+                ended += _in_series(running.pop(folder), author_of)
+            (running.setdefault(folder, []) if moment.is_small_deletion else ended).append(moment)
         reached = events[-1].revision if events else 0
-        over = [folder for folder, run in running.items() if run.last + GAP_REVISIONS < reached]
-        found = _with(found, ended + [running.pop(name) for name in over])
-        yield Progress(done, found.replayed.revisions, _with(found, list(running.values())))
+        for folder in [folder for folder, run in running.items() if run[-1].last + GAP_REVISIONS < reached]:
+            ended += _in_series(running.pop(folder), author_of)
+        found = _with(found, ended, separator)
+        yield Progress(done, chosen.revisions, found)
+    rest = [moment for run in running.values() for moment in _in_series(run, author_of)]
+    yield Progress(chosen.revisions, chosen.revisions, _with(found, rest, separator))
 
 
-def deleted_keys(client: Client, prefix: bytes, *, whole: bool = False) -> Work[Deleted]:
-    """Read the latest part of the history, or the `whole`. Only the last step has keys."""
+def _in_series(run: list[Moment], author_of: Callable[[Moment], str | None]) -> list[Moment]:
+    """Join the deletions of each author who has made a large one with them."""
+    if sum(each.deleted for each in run) < LARGE_DELETION_KEYS:
+        return run  # asking for authors takes time
+    by_author = defaultdict(list)
+    for each in run:
+        by_author[author_of(each)].append(each)
+    found = []
+    for author, own in by_author.items():
+        revisions, keys = tuple(each.first for each in own), common_start([each.keys for each in own])
+        series = Moment(revisions, keys, False, 0, 0, sum(each.deleted for each in own), own[0].first_key)
+        if series.is_small_deletion:
+            found += own
+        else:
+            found += [*own, replace(series, may_be_shared=True)] if author is None else [series]
+    return found
+
+
+def deleted_keys(client: Client, prefix: bytes, *, whole: bool = False, text: str = "") -> Work[Deleted]:
+    """Read the latest part of the history, or the `whole`. Only the last step has keys.
+
+    With `text`, find only the keys whose names contain it, as `search` does.
+    """
     cursor = Cursor(client, prefix)
-    yield from over_kept_history(client, cursor, partial(_deleted_keys, client, cursor), whole=whole)
+    read = partial(_deleted_keys, client, cursor, containing(text))
+    yield from over_kept_history(client, cursor, read, whole=whole)
 
 
-def _deleted_keys(client: Client, cursor: Cursor, chosen: Stretch) -> Work[Deleted]:
+def _deleted_keys(
+    client: Client, cursor: Cursor, is_wanted: Callable[[bytes], bool], chosen: Stretch
+) -> Work[Deleted]:
     nothing = Deleted([], False, chosen)
     revisions: dict[bytes, int] = {}
     for done, events in replay(client, cursor, chosen, only="delete"):
-        revisions |= {event.key: event.revision for event in events}
+        revisions |= {event.key: event.revision for event in events if is_wanted(event.key)}
         yield Progress(done, chosen.revisions, nothing)
     latest = sorted(revisions, key=revisions.__getitem__, reverse=True)
     gone: list[Deletion] = []
@@ -138,21 +192,23 @@ def change_of(event: Event) -> str:
 
 
 def _moment(events: list[Event]) -> Moment:
-    counts, revision = Counter(map(change_of, events)), events[0].revision
-    keys = _common_start([event.key for event in events])
+    counts, keys = Counter(map(change_of, events)), common_start([event.key for event in events])
     created, changed, deleted = counts["create"], counts["put"], counts["delete"]
-    return Moment(revision, revision, keys, len(events) == 1, created, changed, deleted, events[-1].key)
+    return Moment((events[0].revision,), keys, len(events) == 1, created, changed, deleted, events[-1].key)
 
 
-def _common_start(keys: list[bytes]) -> bytes:
-    first, last = min(keys), max(keys)
-    return first[: next((at for at, byte in enumerate(first) if byte != last[at]), len(first))]
+def _with(found: Moments, more: list[Moment], separator: bytes) -> Moments:
+    latest = found.latest + [each for each in more if not each.may_be_shared]
+    newer: Counter[bytes] = Counter()
 
+    def shares_used(moment: Moment) -> int:
+        newer[folder := moment.folder(separator)] += 1
+        return (newer[folder] - 1) // FOLDER_SHARE
 
-def _with(found: Moments, more: list[Moment]) -> Moments:
+    fair = sorted(sorted(latest, key=lambda each: -each.last), key=shares_used)[:LATEST_MAX]
     large = found.large_deletions + [each for each in more if each.deleted >= LARGE_DELETION_KEYS]
     return Moments(
-        nlargest(LATEST_MAX, found.latest + more, key=lambda each: each.last),
+        sorted(fair, key=lambda each: -each.last),
         nlargest(DELETIONS_MAX, large, key=lambda each: (each.deleted, each.last)),
         found.replayed,
     )

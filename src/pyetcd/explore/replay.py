@@ -53,18 +53,23 @@ def status_of(client: Client) -> Status | None:
         return None
 
 
-def stretch(client: Client, cursor: Cursor, *, whole: bool) -> Stretch:
-    """Choose the revisions to replay, up to that of the cursor."""
+def oldest_revision(client: Client, key: bytes, last: int) -> int:
+    """Return the oldest revision up to `last` that is not compacted. The user must be able to read `key`."""
 
     def is_kept(revision: int) -> bool:
         try:
-            client.range(cursor.spans[0].key, revision=revision, count_only=True)
+            client.range(key, revision=revision, count_only=True)
         except Compacted:
             return False
         return True
 
+    return bisect_left(range(last), True, lo=1, key=is_kept)
+
+
+def stretch(client: Client, cursor: Cursor, *, whole: bool) -> Stretch:
+    """Choose the revisions to replay, up to that of the cursor."""
     last = cursor.revision
-    oldest = bisect_left(range(last), True, lo=1, key=is_kept)
+    oldest = oldest_revision(client, cursor.spans[0].key, last)
     if whole:
         return Stretch(oldest, oldest, last)
     status = status_of(client)

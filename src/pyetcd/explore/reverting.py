@@ -4,13 +4,14 @@
     written = finish(write_revert(client, plan))
 
 The plan is complete before the first write. Every write is guarded, so a key that someone has written since
-the plan is skipped. A revert that stops halfway can be run again. A revert to `plan.revision` undoes it.
+the plan is skipped. A revert that stops halfway can be run again.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import Compacted, FutureRevision
@@ -34,17 +35,19 @@ def prepare_revert(
     archived: Archived | None = None,
     *,
     only_archived: bool = False,
+    one_key: bool = False,
 ) -> Work[RevertPlan]:
     """Plan a revert, from `archived` if the cluster lacks the revision. Raises Refused.
 
     Pass `only_archived` for another timeline, whose revisions are not the cluster's. Only the last step's
     plan is whole.
     """
+    plan = partial(plan_revert, client, prefix, one_key=one_key)
     if archived and only_archived:
-        yield from plan_revert(client, prefix, archived(prefix, revision))
+        yield from plan(archived(prefix, revision))
         return
     try:
-        yield from plan_revert(client, prefix, revision)
+        yield from plan(revision)
         return
     except Compacted:
         refusal: Refused = RevisionGone(f"revision {revision} has been compacted")
@@ -53,13 +56,23 @@ def prepare_revert(
         refusal = Refused(f"revision {revision} is in the future; the cluster is at {newest}")
     if archived is None:
         raise refusal
-    yield from plan_revert(client, prefix, archived(prefix, revision))
+    yield from plan(archived(prefix, revision))
 
 
 def with_expired(plan: RevertPlan) -> RevertPlan:
     """Return a plan that also restores the keys whose leases have ended. They will have no lease."""
     return replace(
         plan, changes=sorted(plan.changes + plan.expired, key=lambda change: change.key), expired=[]
+    )
+
+
+def with_locks(plan: RevertPlan) -> RevertPlan:
+    """Return a plan that also restores its `restorable_locks`, such as the keys of registered services."""
+    restored = {change.key: change for change in plan.restorable_locks}
+    return replace(
+        plan,
+        changes=sorted([*plan.changes, *restored.values()], key=lambda change: change.key),
+        locks=[change for change in plan.locks if change.key not in restored],
     )
 
 

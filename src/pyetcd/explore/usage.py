@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from heapq import nlargest
@@ -20,16 +21,19 @@ from itertools import groupby, islice
 from typing import Literal
 
 from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import Compacted, PermissionDenied
 from pyetcd.client.results import Event, KeyValue
 from pyetcd.explore import fetching, metrics
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.keys import Entry
 from pyetcd.explore.replay import Stretch, over_kept_history, replay, status_of
 from pyetcd.explore.work import Progress, Refused, Work
+from pyetcd.proto.tombstones import tombstone_bytes
 
 TALLIED_MAX = 50_000  # prefixes, and keys, whose history is remembered; then the smaller half is forgotten
 METRICS_SECONDS = 2.0
 _ENTRY_BYTES = 16 + 17  # a record's header in its page, and the revision by which it is stored
+_LEASE_BYTES = 16 + 8 + 13  # the header, the ID by which it is stored, and a message with the ID and the TTL
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,14 +64,18 @@ class Usage:
 class Database:
     """One member's file, in bytes. `quota` is None if the member does not tell it.
 
-    `free` is the pages that a defragmentation would return. `other` is in use, but not by the keys that were
-    added up: other keys, leases, users, and the headers and unfilled ends of pages.
+    `free` is the pages that a defragmentation would return. `tombstones` are those that the latest
+    compaction has kept under the prefix; they count only if all history was read. `other` is the rest of what
+    is in use: other keys, users, and the headers and unfilled ends of pages.
     """
 
     size: int
     quota: int | None
     free: int
     other: int
+    tombstones: int = 0
+    leases: int = 0
+    member: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,8 +88,9 @@ class KeyHistory:
 class Space:
     """The lists are in descending order. A key counts for only one of the `prefixes`: its longest.
 
-    The last three fields are set only if history was read. The figures for history are estimates unless
-    `replayed.is_whole`. `database` is None if the user may not ask for it.
+    The last four fields are set only if history was read. The figures for history are estimates unless
+    `replayed.is_whole`. `database` is None if the user may not ask for it. `latest_tombstones` is the
+    bytes of those that a compaction at `revision` would keep, or has kept.
     """
 
     total: Usage
@@ -93,6 +102,7 @@ class Space:
     most_history: list[KeyHistory] = field(default_factory=list)
     replayed: Stretch | None = None
     database: Database | None = None
+    latest_tombstones: int = 0
 
 
 def space(
@@ -131,8 +141,12 @@ def space(
         read = partial(_read_history, client, cursor, group_of, found)
         past = yield from over_kept_history(client, cursor, read, whole=history == "all")
         keys = [KeyHistory(*each) for each in past.keys.most_common(most)]
-        found = replace(found, most_history=keys, replayed=past.replayed)
-    file = None if history == "none" else _file_of(client)
+        found = replace(
+            found, most_history=keys, replayed=past.replayed, latest_tombstones=past.latest_tombstones
+        )
+    file = None if history == "none" else database_of(client)
+    if file:
+        file = replace(file, tombstones=past.kept_tombstones, other=file.other - past.kept_tombstones)
     revisions = past.replayed.revisions if past.replayed else 0
 
     total = Usage(prefix, history=past.total)
@@ -167,20 +181,33 @@ def _record_bytes(kv: KeyValue) -> int:
     return _ENTRY_BYTES + tags_and_varints + len(kv.key) + len(kv.value)
 
 
-def _tombstone_bytes(key: bytes) -> int:
-    """Return the size of a deletion in the file: a record with only the key, and a mark."""
-    return _record_bytes(KeyValue(key, b"", 0, 0, 0, 0)) + 1
+def tombstones_of(client: Client, cursor: Cursor, revision: int) -> int:
+    """Return the bytes of one revision's tombstones. Old releases of etcd do not tell a compacted one's."""
+    batches = replay(client, cursor, Stretch(revision, revision - 1, revision), only="delete")
+    return sum(tombstone_bytes(event.key) for _, events in batches for event in events)
 
 
-def _file_of(client: Client) -> Database | None:
+def database_of(client: Client) -> Database | None:
+    """Describe the file of the member that answers, before any key is added up."""
     status = status_of(client)
     if status is None:
         return None
     quota = status.db_size_quota or metrics.quota(
         fetching.counters(client.endpoints[0], client.config.tls, METRICS_SECONDS)
     )
+    leases = 0
+    with suppress(PermissionDenied):
+        leases = _LEASE_BYTES * len(client.leases.ids())
+    names = {member.id: member.name for member in client.cluster.members(serializable=True)}
     in_use = status.db_size_in_use
-    return Database(status.db_size, quota if quota > 0 else None, status.db_size - in_use, in_use)
+    return Database(
+        size=status.db_size,
+        quota=quota if quota > 0 else None,
+        free=status.db_size - in_use,
+        other=in_use - leases,
+        leases=leases,
+        member=names.get(status.member_id, ""),
+    )
 
 
 class _History:
@@ -190,13 +217,15 @@ class _History:
         self._group_of = group_of
         self.replayed = replayed
         self.total = 0
+        self.kept_tombstones = 0
+        self.latest_tombstones = 0
         self.groups: Counter[bytes] = Counter()
         self.keys: Counter[bytes] = Counter()
 
     def add(self, events: list[Event]) -> None:
         for event in events:
             if old := event.previous:
-                size = _record_bytes(old) + (_tombstone_bytes(old.key) if event.type == "delete" else 0)
+                size = _record_bytes(old) + (tombstone_bytes(old.key) if event.type == "delete" else 0)
                 self.total += size
                 self.groups[self._group_of(old.key)] += size
                 self.keys[old.key] += size
@@ -218,7 +247,14 @@ def _read_history(
     past = _History(group_of, chosen)
     for done, events in replay(client, cursor, chosen, previous=True):
         past.add(events)
+        latest = (event for event in events if event.revision == chosen.last and event.type == "delete")
+        past.latest_tombstones += sum(tombstone_bytes(event.key) for event in latest)
         yield Progress(done, chosen.revisions + cursor.total, nothing)
+    if chosen.is_whole and chosen.oldest > 1:
+        with suppress(Compacted):  # they are gone then
+            past.kept_tombstones = tombstones_of(client, cursor, chosen.oldest)
+    if not chosen.revisions:
+        past.latest_tombstones = past.kept_tombstones
     if past.total and not chosen.is_whole:
         factor = (chosen.last - chosen.oldest) / chosen.revisions
         if status := status_of(client):

@@ -112,9 +112,12 @@ def encode(text: str, form: str) -> bytes:
     return value
 
 
-def diff(old: bytes | None, new: bytes | None) -> list[str]:
-    """Compare two values, where None is an absent one. Lines begin with `-`, `+`, a space, `@@` or `…`."""
-    return list(differences.change(old, new, differences.forms("k8s")))
+def diff(old: bytes | None, new: bytes | None, *, whole: bool = False) -> list[str]:
+    """Compare two values, where None is an absent one. Lines begin with `-`, `+`, a space, `@@` or `…`.
+
+    The difference of binary values is cut short, unless it is to be `whole`.
+    """
+    return list(differences.change(old, new, differences.forms("k8s"), whole=whole))
 
 
 def _attempt(read: Callable[[bytes], str | None], value: bytes) -> str | None:

@@ -22,7 +22,7 @@ NAMED = re.compile(r"^  (\S+) +\S")
 HEADLINE = re.compile(r"^(Usage|Flags|Global Flags|Available Commands):|^\S.*commands$")
 
 BEYOND = frozenset({"top", "keys", "space", "revert", "ui", "archive", "--history", "--decode"})
-BEYOND |= {"doctor", "replace", "export", "import", "apply"}
+BEYOND |= {"doctor", "replace", "export", "import", "apply", "undo"}
 BEYOND |= {"--from", "--archive-key-file", "--timeline"}
 PUT_TTL = "      --ttl string"  # also ours, unlike the --ttl of `lock`
 

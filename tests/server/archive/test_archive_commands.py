@@ -364,7 +364,7 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         archived(etcd.client_url)
         archived(etcd.client_url, etcd.put(b"key1", b"new"))
-        change, warning, _, _ = tool(*etcdctl, "archive", "log").splitlines()
+        change, warning, _, _, _ = tool(*etcdctl, "archive", "log").splitlines()
         assert change.endswith("Z  revision 107  put key1")
         assert re.fullmatch(f"Warning: .* leaves out .* revision 1 .* revision 6 .*timeline {old}", warning)
         assert "Warning" not in tool(*etcdctl, "archive", "log", f"--since=@{int(time.time()) + 1}")
@@ -428,7 +428,7 @@ def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path:
             said = tool(
                 "etcdctl", "archive", "log", "own", "--endpoints", etcd.client_url, "--command-timeout=60s"
             )
-            change, warning, _, _ = said.splitlines()
+            change, warning, _, _, _ = said.splitlines()
             assert change.endswith(f"revision 8  put own{etcd.port}")
             assert "this list leaves out" in warning
 

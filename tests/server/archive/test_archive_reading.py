@@ -110,12 +110,12 @@ def made(tmp_path: Path) -> Made:
 
 
 def log(location: Path, made: Made, *arguments: str, end: int = 39, error: str = "") -> list[str]:
-    """Return the lines before the one that must say where the answer ends. A hint and `error` may follow."""
+    """Return the lines before the one that must say where the answer ends. Hints and `error` may follow."""
     source = "--from", location, "--timeline", made.name
     said = tool("etcdctl", "archive", "log", *source, *arguments, code=int(bool(error))).splitlines()
     if error:
         assert error in said.pop()
-    if said[-1].startswith("These changes name no user."):
+    while said[-1].startswith(("These changes name no user.", "To take a change back")):
         said.pop()
     *lines, last = said
     assert last.startswith(f"This holds up to revision {end} at 1970-")

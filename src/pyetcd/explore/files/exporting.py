@@ -42,6 +42,7 @@ def export(
     *,
     strip_prefix: bool = False,
     skip_leased: bool | None = None,
+    skip_binary: bool = False,
     report: ExportReport | None = None,
 ) -> Work[bytes]:
     """Read the keys at one revision. Each step has the next piece of the file.
@@ -49,7 +50,8 @@ def export(
     `etcd` is the format of `etcdctl get -w json`, and holds any bytes. `json`, `yaml` and `env` raise Refused
     when they reach a key or value that is not text. The keys of locks and elections are left out unless the
     file has their whole names and their leases, by which an import recognises them. By default, so are all
-    other leased keys in a format without leases. `skip_leased` decides that for any format.
+    other leased keys in a format without leases. `skip_leased` decides that for any format. With
+    `skip_binary`, a format for text leaves out the keys that it cannot hold, and a warning names them.
 
     Raises Refused if the user may read only a part of the prefix.
     """
@@ -59,9 +61,8 @@ def export(
         raise Refused("permission denied: you may read only a part of this prefix")
     if skip_leased is None:
         skip_leased = format != "etcd"
-    writer = _Writer(
-        format, cursor.revision, prefix if strip_prefix else b"", skip_leased, report or ExportReport()
-    )
+    stripped = prefix if strip_prefix else b""
+    writer = _Writer(format, cursor.revision, stripped, skip_leased, skip_binary, report or ExportReport())
     for page in cursor.pages():
         if page:
             yield cursor.progress(writer.add(page))
@@ -72,11 +73,18 @@ class _Writer:
     """Turns keys into the pieces of one file, and fills in its report."""
 
     def __init__(
-        self, format: str, revision: int, stripped: bytes, skip_leased: bool, report: ExportReport
+        self,
+        format: str,
+        revision: int,
+        stripped: bytes,
+        skip_leased: bool,
+        skip_binary: bool,
+        report: ExportReport,
     ) -> None:
         self._format = format
         self._stripped = stripped
         self._skip_leased = skip_leased
+        self._skip_binary = skip_binary and format != "etcd"
         self._report = report
         self._remarks = Remarks()
         self._count = self._size = 0
@@ -123,6 +131,9 @@ class _Writer:
             add("left out {}, which had a lease; " + KEEP_ADVICE, kv.key)
             return False
         name = kv.key.removeprefix(self._stripped)
+        if self._skip_binary and None in (_text(name), _text(kv.value)):
+            add("left out {}: only the format etcd holds bytes that are not text", kv.key)
+            return False
         if not name:
             add("{} has an empty name in the file, so an import must add a prefix", kv.key)
         if is_kubernetes(kv.key, kv.value):

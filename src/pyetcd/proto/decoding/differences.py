@@ -40,16 +40,17 @@ def plain(value: bytes, in_forms: Forms) -> Iterator[str]:
     return _shortened(shown) if is_dump else shown
 
 
-def change(old: bytes | None, new: bytes | None, in_forms: Forms) -> Iterator[str]:
+def change(old: bytes | None, new: bytes | None, in_forms: Forms, *, whole: bool = False) -> Iterator[str]:
     """Return the diff from `old` to `new`. None stands for an absent value.
 
-    A line begins with `-`, `+` or, if it is unchanged, a space. An `@@` line marks a gap.
+    A line begins with `-`, `+` or, if it is unchanged, a space. An `@@` line marks a gap. A long diff of
+    dumps is shortened, unless it is to be `whole`.
     """
     if old == new:
         return iter(())
     texts, is_dump = _in_one_form([value for value in (old, new) if value is not None], in_forms)
     shown = _change([] if old is None else texts[0], [] if new is None else texts[-1])
-    return _shortened(shown) if is_dump else shown
+    return _shortened(shown) if is_dump and not whole else shown
 
 
 def _shortened(lines: Iterator[str]) -> Iterator[str]:

@@ -5,12 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pyetcd.server.archive.batches import Moment
-from pyetcd.server.archive.catalog import Catalog, RestorePoint, described, find
-from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.catalog import Catalog
 from pyetcd.server.archive.fetching import Advance
-from pyetcd.server.archive.history import changes_made
-from pyetcd.server.archive.replay import Wish, replay_from, scratch_database
+from pyetcd.server.archive.history import replay_changes
+from pyetcd.server.archive.skimming import Changes
 from pyetcd.server.archive.writes import Author
 from pyetcd.store.mvcc.store import Store
 
@@ -39,29 +37,18 @@ def traces_of(user: str, catalog: Catalog, prefix: bytes, revisions: range, adva
     """Replay the `revisions`. Raise ArchiveError unless the archive has all of them."""
     found = Traces({}, {})
 
-    def note(store: Store, entry: bytes, moment: Moment, earliest_ms: int) -> None:
-        changes = moment.revision in revisions and changes_made(store, entry, moment, earliest_ms, prefix)
-        if not changes:
-            return
+    def note(store: Store, changes: Changes) -> None:
+        revision = changes.moment.revision
         for key in (*changes.deleted, *changes.put):
             if changes.author.user != user:
                 if key in found.touched:
                     found.touched[key].note_other(changes.author)
             elif key not in found.touched:
-                found.touched[key] = Touched(store.record_at(key, moment.revision - 1))
+                found.touched[key] = Touched(store.record_at(key, revision - 1))
             if store.record_bytes(key):
-                found.mod_revisions[key] = moment.revision
+                found.mod_revisions[key] = revision
             else:
                 found.mod_revisions.pop(key, None)
 
-    target = find([catalog], revisions.stop - 1)
-    window = target.window
-    if window.start.revision >= revisions.start:
-        raise ArchiveError(
-            f"the archive has all changes only after {described(window.start)}, "
-            f"so it cannot tell who made those after revision {revisions.start - 1}"
-        )
-    base = RestorePoint(window, target.entry, revisions.start - 1).base()
-    with scratch_database() as path:
-        replay_from(base, target, path, Wish(changed=note), lambda replay: None, advance)
+    replay_changes(catalog, prefix, revisions, note, advance)
     return found

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from pyetcd.server.archive.batches import Moment
-from pyetcd.server.archive.catalog import Catalog, RestorePoint, Window
+from pyetcd.server.archive.catalog import Catalog, RestorePoint, Window, described, find
 from pyetcd.server.archive.errors import ArchiveError, Unusable
 from pyetcd.server.archive.fetching import Advance, Fetch
 from pyetcd.server.archive.layout import Base
@@ -127,6 +127,36 @@ class History:
     def _show_changes(self, changes: Changes) -> None:
         self._show(changes)
         self._shown_until = changes.moment
+
+
+def replay_changes(
+    catalog: Catalog,
+    prefix: bytes,
+    revisions: range,
+    note: Callable[[Store, Changes], None],
+    advance: Advance,
+) -> None:
+    """Call `note` with the changes of each of the `revisions` under a prefix, and the store just after it.
+
+    Raises ArchiveError unless the archive has all of the revisions.
+    """
+
+    def changed(store: Store, entry: bytes, moment: Moment, earliest_ms: int) -> None:
+        if moment.revision in revisions and (
+            changes := changes_made(store, entry, moment, earliest_ms, prefix)
+        ):
+            note(store, changes)
+
+    target = find([catalog], revisions.stop - 1)
+    window = target.window
+    if window.start.revision >= revisions.start:
+        raise ArchiveError(
+            f"the archive has all changes only after {described(window.start)}, "
+            f"but this needs those after revision {revisions.start - 1}"
+        )
+    base = RestorePoint(window, target.entry, revisions.start - 1).base()
+    with scratch_database() as path:
+        replay_from(base, target, path, Wish(changed=changed), lambda replay: None, advance)
 
 
 def changes_made(

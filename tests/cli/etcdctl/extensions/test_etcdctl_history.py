@@ -78,8 +78,9 @@ def test_a_keys_generations_are_shown_newest_first_as_diffs(key: Key) -> None:
     leased = key.put(b"one\ntwo", int(lease, 16))
     freed = key.put(b"one\nthree")
     ran = key.history()
-    [hint] = ran.err.splitlines()
-    assert (ran.code, hint.startswith(b"An archive (etcd --archive) would tell who")) == (0, True)
+    hint, undo = ran.err.splitlines()
+    assert undo.endswith(b"etcdctl undo REVISION")
+    assert (ran.code, hint.startswith(b"Only an archive (etcd --archive) tells who")) == (0, True)
     text, _, end = ran.text.rpartition("\n\n")
     assert text == (
         f"revision {freed}, put, version 3, without its lease\n one\n-two\n+three\n\n"

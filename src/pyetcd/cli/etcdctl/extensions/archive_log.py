@@ -9,6 +9,7 @@ from typing import Final
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive_source import reading, time_flag
 from pyetcd.cli.etcdctl.extensions.authors import (
+    UNDO_HINT,
     author_fields,
     doubt_text,
     name_text,
@@ -24,7 +25,7 @@ from pyetcd.cli.etcdctl.extensions.exploring import (
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.settings import Settings
-from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
+from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.client.errors import PermissionDenied
 from pyetcd.explore import Span, readable
@@ -48,8 +49,10 @@ def log(call: Invocation) -> None:
     prefix, since_ms, form = prefix_argument(call), _since_ms(call), settings.format
     if form not in ("simple", "json"):
         raise Exit(BAD_FEATURE, f"{form} not supported as output format; use simple or json")
+    if call.flags["by-user"].changed and not call.text("by-user"):
+        raise Exit(BAD_ARGS, "--by-user must not be empty")
     bar = ProgressBar(0, in_bytes=True, label="reading the archive")
-    listing = Listing(form == "json", call.on("deletions"), bar)
+    listing = Listing(form == "json", call.on("deletions"), call.text("by-user"), bar)
     with closing(bar), reading(call, settings) as source:
         if not (source.reported or call.text("timeline")):  # a member reports only to root
             listing.only = _readable_part(call, settings, prefix)
@@ -72,6 +75,8 @@ def log(call: Invocation) -> None:
     print(f"This holds up to {end}. Later changes may not be archived yet.", file=sys.stderr)
     if form == "simple" and (note := users_note(listing.authors)):
         print(note, file=sys.stderr)
+    if form == "simple" and listing.count:
+        print(UNDO_HINT, file=sys.stderr)
     fail_if_restricted(listing.only is not None)
     if listing.has_gap:
         raise Exit(ERROR, "the list is incomplete, because the archive has a gap")
@@ -110,7 +115,7 @@ def _last_day_ms(catalog: Catalog) -> int:
 
 
 class Listing:
-    def __init__(self, as_json: bool, only_deletions: bool, bar: ProgressBar) -> None:
+    def __init__(self, as_json: bool, only_deletions: bool, only_user: str, bar: ProgressBar) -> None:
         self.count = 0
         self.has_gap = False
         self.authors: set[Author] = set()
@@ -119,6 +124,7 @@ class Listing:
         self._shares_terminal = bar.is_shown and sys.stdout.isatty()
         self._json = JsonPrinter("json", False) if as_json else None
         self._only_deletions = only_deletions
+        self._only_user = only_user
         self._series_keys = 0
         self._series_ms = 0  # the time of its last deletion
         self._before_series = 0  # a revision
@@ -129,7 +135,7 @@ class Listing:
         if isinstance(item, Gap):
             self.has_gap = True
             self._show_gap(item)
-        else:
+        elif self._only_user in ("", item.author.user):
             self._show_changes(item._replace(put=self._seen(item.put), deleted=self._seen(item.deleted)))
         if self._shares_terminal:
             flush()

@@ -59,9 +59,10 @@ def reading(
             report, causes = _archiving_member(settings)
             location, reported = location or str(report.get("place", "")), str(report.get("timeline", ""))
             if not location:
-                raise ArchiveError(
-                    f"no member has reported where its archive is{causes}; give its location with --from"
-                )
+                silence = "no member has reported where its archive is"
+                if "permission denied" in causes:
+                    silence = "the members tell only root where their archive is"
+                raise ArchiveError(f"{silence}{causes}; give its location with --from")
             if not timeline and (found := timelines(open_objects(location, key_file, waits=waits))):
                 chosen = _own(found, reported, settings)
                 if revision and len(found) > 1:
@@ -103,16 +104,17 @@ def continued_timeline(settings: Settings) -> str:
 
 
 def catalogs_reaching(
-    source: Source, settings: Settings, *, unix_ms: int = 0, revision: int = 0
+    source: Source, settings: Settings, *, unix_ms: int = 0, revision: int = 0, waits: bool = True
 ) -> list[Catalog]:
     """Read the catalogs. Wait a while for a past time or a revision that a member has yet to archive.
 
     One that is `failing` may archive well, and only be unable to expire a locked object. A revision is the
-    cluster's own, so a member that is not among the endpoints may archive it.
+    cluster's own, so a member that is not among the endpoints may archive it. `waits` says whether to wait
+    for a bucket in trouble.
     """
-    objects = open_objects(source.location, source.key_file, waits=True)
+    objects = open_objects(source.location, source.key_file, waits=waits)
     catalogs = read_catalogs(objects, source.timeline)
-    for waited in range(_WAIT_SECONDS):
+    for waited in range(_WAIT_SECONDS if unix_ms or revision else 0):
         ends = [window.end for catalog in catalogs for window in catalog.windows()]
         is_beyond = all(end.revision < revision or end.unix_ms < unix_ms for end in ends)
         if not (ends and is_beyond and unix_ms <= time.time() * 1000):

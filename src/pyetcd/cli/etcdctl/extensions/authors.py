@@ -7,18 +7,17 @@ from contextlib import contextmanager
 from typing import Final
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.extensions.archive_source import continued_timeline, reading
+from pyetcd.cli.etcdctl.extensions.archive_source import catalogs_reaching, continued_timeline, reading
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import Exit
 from pyetcd.explore import Refused
 from pyetcd.explore.values import key_word
-from pyetcd.server.archive.catalog import read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
-from pyetcd.server.archive.objects import open_objects
 from pyetcd.server.archive.times import shown
 from pyetcd.server.archive.writes import HOWS, NOBODYS, Author, Authors
 
 DOUBT_MS: Final = 5000
+UNDO_HINT: Final = "To take a change back, run: etcdctl undo REVISION"
 
 
 def name_text(user: str) -> str:
@@ -37,10 +36,20 @@ def users_note(authors: set[Author]) -> str:
 
 
 class Lookups:
-    """Describes changes, if the archive can be read. It never fails or waits: `note` says what is missing."""
+    """Describes changes, if the archive can be read. It never fails: `note` says what is missing."""
 
-    def __init__(self, call: Invocation, settings: Settings, *, doubts_timeline: bool = False) -> None:
-        """Pass `doubts_timeline` if --timeline may name one in which the revisions mean other changes."""
+    def __init__(
+        self,
+        call: Invocation,
+        settings: Settings,
+        *,
+        doubts_timeline: bool = False,
+        awaited_revision: int = 0,
+    ) -> None:
+        """Pass `doubts_timeline` if --timeline may name one in which the revisions mean other changes.
+
+        It waits only for an `awaited_revision` that is yet to be archived.
+        """
         self._authors: Authors | None = None
         self._trouble = ""
         self._has_unknown = False
@@ -48,7 +57,7 @@ class Lookups:
         with self._noting_trouble(), reading(call, settings, waits=False) as source:
             if doubts_timeline and continued_timeline(settings) != source.timeline:
                 raise Refused(f"no member says that timeline {source.timeline} is this cluster's")
-            [catalog] = read_catalogs(open_objects(source.location, source.key_file), source.timeline)
+            [catalog] = catalogs_reaching(source, settings, revision=awaited_revision, waits=False)
             self._authors = Authors(catalog)
 
     @contextmanager
@@ -66,7 +75,7 @@ class Lookups:
     @property
     def note(self) -> str:
         if self._trouble:
-            return f"An archive (etcd --archive) would tell who made each change, and when: {self._trouble}"
+            return f"Only an archive (etcd --archive) tells who made each change, and when: {self._trouble}"
         if self._has_unknown:
             return "An unknown author is not archived yet, no longer, or shown only by `etcdctl archive log`."
         return users_note(self._found)

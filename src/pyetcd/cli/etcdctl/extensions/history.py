@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.extensions.authors import Lookups
+from pyetcd.cli.etcdctl.extensions.authors import UNDO_HINT, Lookups
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import Printer, emit, flush
 from pyetcd.cli.etcdctl.formats.simple import SimplePrinter, lease_id
@@ -45,9 +45,11 @@ def show(call: Invocation, session: Session, request: Message) -> None:
         raise Exit(ERROR, str(error)) from None
     if compacted:
         view.compacted(compacted)
+    flush()
     if lookups and lookups.note and (isinstance(view, _Text) or call.on("from")):
-        flush()
         print(lookups.note, file=sys.stderr)
+    if lookups and isinstance(view, _Text):
+        print(UNDO_HINT, file=sys.stderr)
 
 
 def _view(printer: Printer, decoding: str) -> _Text | _Records:

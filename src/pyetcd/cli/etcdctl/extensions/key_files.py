@@ -119,7 +119,7 @@ def _import(call: Invocation, items: Mapping[bytes, bytes], warnings: list[str])
     settings = _settings(call)
     if settings.username and not settings.password and call.args in ([], ["-"]):
         raise Exit(BAD_ARGS, "standard input holds the keys, so give the password in ETCDCTL_PASSWORD")
-    written = Written(0, [], 0)
+    written = Written(0, [])
     with connected(call, settings=settings) as (client, printer):
         is_text = not isinstance(printer, JsonPrinter)
         changes = _plan(

@@ -32,18 +32,18 @@ def plan_by_user(
     """Return the plan, and the keys that it leaves, each with the reason. Raises Refused and Exit."""
     touched, mod_revisions = _traces(call, settings, client, prefix, revision)
     past = key_values(record for key in sorted(touched) if (record := touched[key].before))
-    plan = explore.finish(with_bar(explore.plan_revert(client, prefix, past)))
+    plan = explore.finish(with_bar(explore.plan_revert(client, prefix, past, one_key=call.on("one-key"))))
     left = {}
-    for change in (each for each in plan.changes + plan.expired if each.key in touched):
+    for change in (each for each in plan.changes + plan.expired + plan.locks if each.key in touched):
         if change.mod_revision != mod_revisions.get(change.key, 0):
-            left[change.key] = "just now"
+            left[change.key] = "changed just now"
         elif other := touched[change.key].other:
-            left[change.key] = f"since {author_text(other)}"
+            left[change.key] = f"changed since {author_text(other)}"
 
     def kept(changes: list[Change]) -> list[Change]:
         return [each for each in changes if each.key in touched and each.key not in left]
 
-    return replace(plan, changes=kept(plan.changes), expired=kept(plan.expired)), left
+    return replace(plan, changes=kept(plan.changes), expired=kept(plan.expired), locks=kept(plan.locks)), left
 
 
 def _traces(call: Invocation, settings: Settings, client: Client, prefix: bytes, revision: int) -> Traces:
@@ -60,6 +60,7 @@ def _traces(call: Invocation, settings: Settings, client: Client, prefix: bytes,
         traces = traces_of(user, catalog, prefix, range(revision + 1, cursor.revision + 1), advance)
     if continued_timeline(settings) not in ("", source.timeline) or traces.mod_revisions != changed:
         raise Refused(f"timeline {source.timeline} is not this cluster's history; nothing was reverted")
-    if not traces.touched:
-        raise Refused(f"{name_text(user)} has changed no key under this prefix after revision {revision}")
+    if not (prefix in traces.touched if call.on("one-key") else traces.touched):
+        where = "of this name" if call.on("one-key") else "under this prefix"
+        raise Refused(f"{name_text(user)} has changed no key {where} after revision {revision}")
     return traces

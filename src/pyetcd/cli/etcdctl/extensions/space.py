@@ -87,12 +87,15 @@ def _prefix_rows(found: Space) -> list[list[str]]:
 def _file_rows(found: Space, file: Database) -> list[list[str]]:
     has_all_keys = not found.total.prefix and not found.restricted
     quota = f", {file.size / file.quota:.0%} of the quota of {decimal_size(file.quota)}" if file.quota else ""
+    owner = f" of {key_text(file.member.encode())}" if file.member else ""
     parts = (
         (found.total.size, "current keys and values"),
         (found.total.history, "history, which a compaction frees"),
+        (file.tombstones, "tombstones, which a compaction at a later revision frees"),
+        (file.leases, "leases"),
         (file.other, "overhead of pages" if has_all_keys else "other keys, and overhead"),
         (file.free, "free pages, which a defragmentation returns"),
-        (file.size, f"the file{quota}"),
+        (file.size, f"the file{owner}{quota}"),
     )
     return [[*_share(size, file.size), name] for size, name in parts]
 

@@ -8,7 +8,7 @@ import signal
 import sys
 import threading
 import webbrowser
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -16,15 +16,14 @@ from tempfile import NamedTemporaryFile
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.archived_keys import archived_changes, archived_keys
 from pyetcd.cli.etcdctl.extensions.authors import Lookups
 from pyetcd.cli.etcdctl.extensions.doctor import connection_variables
-from pyetcd.cli.etcdctl.extensions.revert import archived_keys
 from pyetcd.cli.etcdctl.session import typed_client
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, PermissionDenied, Unavailable
-from pyetcd.client.results import KeyValue
 from pyetcd.net.listen import PORT_MAX
 from pyetcd.tools.ui.actions import start_action
 from pyetcd.tools.ui.context import Context
@@ -42,9 +41,11 @@ def ui(call: Invocation) -> None:
         raise Exit(BAD_ARGS, f"--port must be between 0 and {PORT_MAX}")
     settings = Settings(call)
     client = typed_client(settings)
-    context = Context(client, explore.Monitor(client), may_write, archived=partial(_archived, call, settings))
+    context = Context(client, explore.Monitor(client), may_write)
     _check_connection(client, context.monitor)
     context.has_archive = bool(call.text("from") or call.text("timeline"))
+    context.archived = _refusing(partial(archived_keys, call, settings))
+    context.archived_changes = _refusing(partial(archived_changes, call, settings))
     context.lookups = partial(Lookups, call, settings, doubts_timeline=call.on("timeline"))
     context.variables = connection_variables(call)
     try:
@@ -54,11 +55,16 @@ def ui(call: Invocation) -> None:
     asyncio.run(_serve(server, call))
 
 
-def _archived(call: Invocation, settings: Settings, prefix: bytes, revision: int) -> Iterator[KeyValue]:
-    try:
-        return archived_keys(call, settings, prefix, revision)
-    except Exit as error:
-        raise explore.Refused(error.message) from None
+def _refusing[**P, T](read: Callable[P, T]) -> Callable[P, T]:
+    """Return a reader of the archive that raises Refused for the page, instead of Exit."""
+
+    def wrapped(*args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            return read(*args, **kwargs)
+        except Exit as error:
+            raise explore.Refused(error.message) from None
+
+    return wrapped
 
 
 def _check_connection(client: Client, monitor: explore.Monitor) -> None:

@@ -7,7 +7,13 @@ from pyetcd.cli.command import Command
 from pyetcd.cli.completion import completion_command
 from pyetcd.cli.etcdctl.tree.auth import apply_command, auth_command, role_command, user_command
 from pyetcd.cli.etcdctl.tree.care import doctor_command, replace_command
-from pyetcd.cli.etcdctl.tree.explore import keys_command, revert_command, space_command, ui_command
+from pyetcd.cli.etcdctl.tree.explore import (
+    keys_command,
+    revert_command,
+    space_command,
+    ui_command,
+    undo_command,
+)
 from pyetcd.cli.etcdctl.tree.files import export_command, import_command
 from pyetcd.cli.etcdctl.tree.parts import later, parent
 from pyetcd.cli.etcdctl.tree.recipes import (
@@ -86,6 +92,7 @@ def root() -> Command:
         top_command(),
         keys_command(),
         space_command(),
+        undo_command(),
         revert_command(),
         export_command(),
         import_command(),
@@ -332,6 +339,7 @@ def archive_command() -> Command:
                 "since", "", "begin at this time, as '2h' or a date (default: a day before the archive's end)"
             ),
             switch("deletions", "list only the revisions that delete keys"),
+            text("by-user", "", "list only this user's changes"),
             text("from", "", "the archive's location (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
             text("timeline", "", "read this timeline, not the cluster's own"),

@@ -1,14 +1,14 @@
-"""`keys`, `space`, `revert` and `ui`: the commands, their flags and help texts.
+"""`keys`, `space`, `undo`, `revert` and `ui`: the commands, their flags and help texts.
 
 Go's etcdctl lacks them. They need their whole names, so that its abbreviations keep their meaning.
 """
 
 from __future__ import annotations
 
-from pyetcd.cli.arguments import Arguments, at_most
+from pyetcd.cli.arguments import Arguments, at_least, at_most
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later
-from pyetcd.cli.flag import number, switch, text
+from pyetcd.cli.flag import Flag, number, switch, text
 
 
 def keys_command() -> Command:
@@ -52,6 +52,40 @@ reading all of it slows a Go member's writes.
     )
 
 
+def undo_command() -> Command:
+    return Command(
+        "undo [options] <revision>...",
+        "Take back exactly the changes of some revisions",
+        later("extensions.undo", "undo"),
+        takes=at_least(1, "undo command needs a revision; archive log and get --history show them"),
+        long="""Take back exactly the changes of some revisions, or of ranges such as 15-20.
+
+Each key gets back what it had before. A key that has changed since stays as it is, and is named with its
+author. `archive log` and `get --history` show the revision of a mistake. Look first:
+
+$ undo 1201 --dry-run --diff
+""",
+        group="kv",
+        whole_name=True,
+        flags=[
+            text("prefix", "", "undo only the changes of the keys with this prefix"),
+            *_plan_flags(),
+            text("from", "", "archive for authors and compacted revisions (default: the members' --archive)"),
+            text("archive-key-file", "", "file with the archive's encryption key"),
+            text("timeline", "", "the cluster's timeline in the archive, if no member tells it"),
+        ],
+    )
+
+
+def _plan_flags() -> list[Flag]:
+    return [
+        switch("dry-run", "only show what would change"),
+        switch("diff", "show how each value changes"),
+        switch("restore-expired", "also restore keys whose leases have ended, without a lease"),
+        switch("restore-locks", "also restore deleted keys that are named after their living leases"),
+    ]
+
+
 def revert_command() -> Command:
     return Command(
         "revert [options] <prefix>",
@@ -76,9 +110,8 @@ $ revert /app/ --to-revision 1200 --dry-run --diff
             number("to-revision", "the revision to go back to"),
             text("to-time", "", "the time to go back to, as '1h' or '14:05 UTC'; this needs an archive"),
             text("by-user", "", "undo only this user's changes; this needs an archive"),
-            switch("dry-run", "only show what would change"),
-            switch("diff", "show how each value changes"),
-            switch("restore-expired", "also restore keys whose leases have ended, without a lease"),
+            switch("one-key", "revert only the key of this name, and not those that start with it"),
+            *_plan_flags(),
             text("from", "", "archive for a time or a compacted revision (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
             text("timeline", "", "read this timeline, not the cluster's own history or timeline"),

@@ -14,6 +14,7 @@ from pyetcd.client.admin_results import Status
 from pyetcd.explore import key_text
 from pyetcd.explore.observing.facts import CROWDED_SHARE, Observed, Seen
 from pyetcd.proto.errors import DAMAGED
+from pyetcd.proto.tombstones import REVISION_KEY, WORTH_SHARE
 from pyetcd.tools.doctor.checks.wording import DAY, counted, names, period, repeatable, replacing
 from pyetcd.tools.doctor.findings import Finding, Severity
 
@@ -42,7 +43,7 @@ def alarms(observed: Observed) -> Iterator[Finding]:
     evidence = _alarm_evidence(observed, "NOSPACE")
     if evidence:
         summary = "The alarm NOSPACE stops writes."
-        cure = (*_steps_to_free_space(observed), _DISARM)
+        cure = (*_steps_to_free_space(observed), _DISARM, *_steps_to_free_tombstones(observed, _DISARM))
         yield Finding("alarms", "critical", summary, evidence, cure)
     evidence = _alarm_evidence(observed, "CORRUPT")
     if evidence:
@@ -177,7 +178,7 @@ def size(observed: Observed) -> Iterator[Finding]:
             severity = "critical"
         summary = f"The database takes {share:.0%} of its quota."
         evidence = (*_sizes(crowded), *_contents(observed))
-        cure = tuple(_steps_to_free_space(observed))
+        cure = (*_steps_to_free_space(observed), *_steps_to_free_tombstones(observed))
     elif fragmented:
         summary = "More than half of the database file is free pages."
         evidence = tuple(_sizes(fragmented))
@@ -230,6 +231,11 @@ def _contents(observed: Observed) -> Iterator[str]:
     about = "" if found.replayed is None or found.replayed.is_whole else "about "
     if found.total.history:
         yield f"history, which a compaction frees: {about}{decimal_size(found.total.history)}"
+    if found.database and found.database.tombstones:
+        size = decimal_size(found.database.tombstones)
+        yield f"tombstones, which a compaction at a later revision frees: {size}"
+    if found.database and found.database.leases:
+        yield f"leases: {decimal_size(found.database.leases)}"
     for row in found.prefixes:
         prefix = key_text(row.prefix) or "(no prefix)"
         line = f"under {prefix}: {decimal_size(row.size)} in {counted(row.keys, 'key')}"
@@ -267,15 +273,28 @@ def _steps_to_free_space(observed: Observed) -> Iterator[str]:
         yield f"# Defragment {missed} too, as soon as you can reach it."
 
 
+def _steps_to_free_tombstones(observed: Observed, *last: str) -> Iterator[str]:
+    """Yield the steps that must follow if the latest revision is a large deletion, and then the `last`."""
+    found = observed.space.result if observed.space else None
+    quotas = [seen.quota for seen, _ in _bound_by_quota(observed) if seen.quota]
+    if found and quotas and found.latest_tombstones >= WORTH_SHARE * min(quotas):
+        yield "# The tombstones of the latest deletion go only with a compaction at a later revision."
+        yield f"etcdctl put {key_text(REVISION_KEY)} ''"
+        yield f"etcdctl del {key_text(REVISION_KEY)}"
+        yield from _compaction_commands(observed, found.revision + 1)
+        yield from (DEFRAGMENT, *last)
+
+
 def _live_share(observed: Observed) -> float | None:
     """Estimate which share of the data a compaction would keep, if the keys were scanned."""
     scan = observed.space
     if scan is None or scan.result.restricted:
         return None
-    if not scan.result.total.history:
+    freed = scan.result.total.history + (scan.result.database.tombstones if scan.result.database else 0)
+    if not freed:
         return 1.0
     current = scan.result.total.size * max(1.0, scan.total / (scan.done or 1))
-    return current / (current + scan.result.total.history)
+    return current / (current + freed)
 
 
 def _compaction_commands(observed: Observed, revision: int) -> Iterator[str]:
