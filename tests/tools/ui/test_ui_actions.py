@@ -26,8 +26,9 @@ def source(text: str, form: str) -> dict[str, object]:
 def test_the_undo_of_one_key_spares_the_keys_that_start_with_its_name(ui: Ui, root: Client) -> None:
     before = fill(root, {b"/app/db": b"old", b"/app/db/host": b"old"})
     fill(root, {b"/app/db": b"new", b"/app/db/host": b"new"} | {b"/app/db%d" % n: b"" for n in range(300)})
-    plan = ui.result("plan_undo", prefix="/app/db", revision=before, one_key=True)["result"]
-    assert (plan["counts"], plan["command"]) == ({"update": 1}, None)
+    plan = ui.result("plan_revert", prefix="/app/db", revision=before, one_key=True)["result"]
+    assert plan["counts"] == {"update": 1}
+    assert plan["command"] == f"etcdctl revert /app/db --to-revision {before} --one-key"
     ui.result("undo", plan=plan["plan"], typed="/app/db")
     assert (root.get("/app/db").text, root.get("/app/db/host").text, root.count()) == ("old", "new", 302)
 

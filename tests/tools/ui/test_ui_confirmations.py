@@ -26,7 +26,7 @@ def test_going_back_to_before_a_deletion_covers_only_its_keys(tab: Tab, root: Cl
     root.delete("cart:", prefix=True)
     root.put("invoice:2", "paid")
     tab.visit("undo")
-    tab.card("Large deletions").get_by_role("link").click()
+    tab.card("Large deletions").get_by_role("link", name="Go back").click()
     tab.press("Undo")
     expect(tab.dialog).to_contain_text("every key that starts with cart:: 150 to bring back.")
     expect(tab.dialog).to_contain_text("and 142 more")
@@ -37,15 +37,15 @@ def test_going_back_to_before_a_deletion_covers_only_its_keys(tab: Tab, root: Cl
 def test_going_back_to_before_the_change_of_one_key_covers_only_that_key(tab: Tab, root: Client) -> None:
     root.compact(root.put("/app/db", "old").revision)
     root.put("/app/db", "new")
-    last = root.put("/app/db2", "other").revision
+    root.put("/app/db2", "other")
     tab.visit("undo")
-    tab.row("changed").get_by_role("link").click()
+    tab.row("changed").get_by_role("link", name="Go back").click()
     tab.press("Undo")
     expect(tab.dialog).to_contain_text("only the key /app/db: 1 to change back.")
     tab.undo("/app/db")
     assert contents(root) == {b"/app/db": b"old", b"/app/db2": b"other"}
     root.put("/app/db3", "later")
-    tab.follow(f"go back to revision {last}")
+    tab.follow("Take this back")
     expect(tab.rows).to_contain_text(["changes back/app/db"])
     expect(tab.rows).to_have_count(1)
 
@@ -171,7 +171,7 @@ def test_an_empty_or_starred_prefix_is_not_granted(tab: Tab, root: Client) -> No
     tab.visit("access")
     tab.press("Grant permission", tab.row("audit"))
     key = tab.field("Key or prefix")
-    for text, question in ("", "fill out"), ("/app/*", "no wildcard"):
+    for text, question in ("", "fill out"), ("/app/*", "no wildcard"), ("/team/*/cfg/", "no wildcard"):
         key.fill(text)
         with tab.requests() as sent:
             key.press("Enter")

@@ -103,7 +103,8 @@ def test_without_write_the_process_refuses_all_but_these_reads(flags: list[str],
     assert " ".join(sorted(allowed)) == (
         "about accounts authors change_diff changes check compare compared_diff conflict convert count_keys "
         "deleted_keys export findings follow get history lease leases limits list_keys locks moments "
-        "overview plan_undo reports rights search show snapshot space tidy undo_diff undo_rows who_may"
+        "overview plan_revert plan_undo reports rights search show snapshot space tidy undo_choice undo_diff "
+        "undo_rows who_may"
     )
     assert not root.exists("k")
 
@@ -132,7 +133,7 @@ def test_several_keys_are_deleted_only_as_typed_and_counted(ui: Ui, root: Client
 def test_no_action_changes_a_kubernetes_object(ui: Ui, root: Client) -> None:
     lease = root.leases.grant(600)
     revision = root.put("k", CONFIG_MAP, lease=lease).revision
-    planned = ui.act("plan_undo", prefix="k", revision=revision - 1).lines[-2]["result"]["result"]
+    planned = ui.act("plan_revert", prefix="k", revision=revision - 1).lines[-2]["result"]["result"]
     compared = ui.act("compare", name="", data="az12", format="env", prefix="", separator="/")  # k=v
     for answer in (
         ui.act("save", **SAVE | {"mod_revision": revision}),

@@ -96,3 +96,25 @@ def test_disarming_one_alarm_leaves_the_other(tmp_path: Path) -> None:
                 member.client.ask("Maintenance/Alarm", request, AlarmResponse)
             ui.result("disarm", kind="NOSPACE")
             assert [each.type for each in client.maintenance.alarms()] == ["CORRUPT"]
+
+
+def test_the_tombstones_of_small_keys_are_named_and_go_with_the_alarm(kind: str, tmp_path: Path) -> None:
+    with Cluster(tmp_path, [kind], unsafe_no_fsync=True, quota_backend_bytes=1_000_000) as cluster:
+        [member] = cluster.members
+        url, id = member.client_url, cluster.id_of(member)
+        with connect(url, timeout=SECONDS) as client, Ui(f"--endpoints={url}", "--write") as ui:
+            client.leases.grant(600)
+            fill(client, {b"/seen/%0366d" % number: b"" for number in range(1800)})
+            alarm = AlarmRequest(action=AlarmRequest.ACTIVATE, memberID=id, alarm=NOSPACE)
+            member.client.ask("Maintenance/Alarm", alarm, AlarmResponse)
+            deletion = client.delete("/seen/", prefix=True).revision
+            ui.result("compact", revision=deletion)
+            cures = {each["check"]: each["cure"] for each in ui.result("findings", thorough=True)["findings"]}
+            assert f"compaction --physical {deletion + 1} " in " ".join(cures["alarms"])
+            assert "Delete keys" not in " ".join(cures["alarms"])
+            size = in_use(client)
+            database = ui.result("space", prefix="", separator="/")["result"]["database"]
+            assert (0.7 * size < database["tombstones"] < size, database["leases"] > 0) == (True, True)
+            ui.result("disarm", kind="NOSPACE")
+            assert (client.maintenance.status().db_size < 100_000, client.count()) == (True, 0)
+            assert not client.maintenance.alarms()

@@ -303,7 +303,7 @@ def test_a_deleted_key_comes_back_with_its_lease_and_a_deletion_is_undone(tab: T
     tab.confirm("Put back")
     assert root.get("/leader").lease == lease
     tab.visit("undo", prefix="/work/")
-    tab.card("Large deletions").get_by_role("link").click()
+    tab.card("Large deletions").get_by_role("link", name="Go back").click()
     tab.press("Undo")
     tab.field("Type /work/ to confirm").fill("/work/")
     tab.confirm("Undo")
@@ -445,7 +445,9 @@ def test_leases_shows_holders_and_revokes(tab: Tab, root: Client) -> None:
     assert root.leases.ids() == [second]
     tab.sees("of 15 min")
     root.leases.revoke(second)
-    tab.sees("ended")
+    tab.sees("There are no leases.")
+    root.leases.grant(1200)
+    tab.sees("of 20 min")
 
 
 def test_space_ranks_prefixes_and_leads_to_them(tab: Tab, root: Client) -> None:
@@ -580,7 +582,9 @@ def test_a_user_with_some_rights_sees_these_keys_and_a_word_about_the_rest(
         tab.sees("2 keys")
         for view in "keys", "space":
             tab.visit(view, prefix="/")
-            tab.sees("User ann may read only /shared/*, /team/*. All other keys are hidden.")
+            tab.sees(
+                "User ann may read only the prefix /shared/, the prefix /team/. All other keys are hidden."
+            )
             expect(tab.main.locator("td, .node").filter(has_text="team/").first).to_be_visible()
             expect(tab.main).not_to_contain_text("private")
         tab.visit("changes")
@@ -594,5 +598,5 @@ def test_a_user_with_some_rights_sees_these_keys_and_a_word_about_the_rest(
         tab.sees("Version1")
         expect(tab.button("Edit")).to_have_count(0)  # no --write
         tab.follow("Access")
-        expect(tab.row("/team/*")).to_contain_text("read, write")
+        expect(tab.row("the prefix /team/")).to_contain_text("read, write")
         assert tab.errors == []

@@ -111,7 +111,7 @@ def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
         take(tab, view, text)
     tab.visit("undo")
     take(tab, "moments", "Large deletions")
-    tab.follow("Go back to before this")
+    tab.follow("Undo this")
     take(tab, "undo", "comes back")
     tab.visit("keys", prefix="/shop/")
     take(tab, "phone", "motd", width=PHONE)

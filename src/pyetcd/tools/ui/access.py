@@ -8,6 +8,7 @@ from typing import Final, Literal
 
 from pyetcd import explore
 from pyetcd.client.errors import AuthenticationFailed, EtcdError, Unavailable
+from pyetcd.explore.values import utf8
 from pyetcd.proto.errors import INVALID_AUTH_MANAGEMENT
 from pyetcd.tools.ui.context import Context
 from pyetcd.tools.ui.messages import fields
@@ -23,6 +24,7 @@ _FIELDS_OF_SCOPES: Final = {  # whether each has a key, and an end
     "key": (True, False),
     "range": (True, True),
 }
+PASSWORD_BYTES_MAX: Final = 72
 _HAS_NO_PASSWORD: Final = "no password user"  # in the refusal of a login or of a new password
 
 
@@ -45,6 +47,8 @@ def who_may(context: Context, *, key: bytes) -> object:
 
 def add_user(context: Context, *, user: str, password: str) -> None:
     """A user without a password signs in with a client certificate."""
+    _check_name(user)
+    _check_password(password)
     context.client.auth.add_user(user, password or None)
 
 
@@ -58,6 +62,7 @@ def change_password(context: Context, *, user: str, password: str) -> bool:
 
     Go etcd acknowledges and ignores the password of a user that was created without one. Only a login tells.
     """
+    _check_password(password)
     client = context.client
     refusal = explore.Refused(
         f"{user} cannot log in with this password. etcd gives none to a user that was created without "
@@ -90,6 +95,7 @@ def revoke_role(context: Context, *, user: str, role: str) -> None:
 
 
 def add_role(context: Context, *, role: str) -> None:
+    _check_name(role)
     context.client.auth.add_role(role)
 
 
@@ -114,6 +120,17 @@ def grant_permission(
 
 def revoke_permission(context: Context, *, role: str, key: bytes, end: bytes) -> None:
     context.client.auth.revoke_permission(role, key, end=end or None)
+
+
+def _check_name(name: str) -> None:
+    if name != name.strip():
+        raise explore.Refused("A name must not begin or end with a blank, which nobody could see.")
+
+
+def _check_password(password: str) -> None:
+    """Refuse a password that bcrypt cannot take. A member's own refusal has the code of an outage."""
+    if (size := len(utf8(password))) > PASSWORD_BYTES_MAX:
+        raise explore.Refused(f"A password may have {PASSWORD_BYTES_MAX} bytes, and this one has {size}.")
 
 
 @contextmanager

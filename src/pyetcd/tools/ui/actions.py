@@ -65,6 +65,8 @@ READS: Final = _by_name(
     reports.reports,
     undo.moments,
     undo.plan_undo,
+    undo.plan_revert,
+    undo.undo_choice,
     undo.undo_rows,
     undo.undo_diff,
 )

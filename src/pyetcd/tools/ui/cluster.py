@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import time
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -11,11 +12,15 @@ from pyetcd import explore
 from pyetcd.client.errors import Compacted, EtcdError
 from pyetcd.client.results import KeyValue
 from pyetcd.client.semaphores import queue_of
+from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.holders import is_contender
 from pyetcd.explore.metrics import HAS_ARCHIVE
 from pyetcd.explore.observing.facts import Seen
 from pyetcd.explore.observing.limit_use import limit_use, stores_limits
 from pyetcd.explore.observing.overview import overview_of
+from pyetcd.explore.replay import stretch
+from pyetcd.explore.usage import database_of, tombstones_of
+from pyetcd.proto.tombstones import REVISION_KEY, WORTH_SHARE
 from pyetcd.tools import doctor
 from pyetcd.tools.doctor.checks.data import size
 from pyetcd.tools.doctor.checks.members import outage_of
@@ -92,11 +97,19 @@ def overview(context: Context) -> object:
         for member, seen in zip(found.members, observed.members, strict=True)
     ]
     outage = outage_of(observed)
+    # A sample is as old as the previous request, which another tab may have made long ago.
+    reads = [
+        each.at
+        for seen in observed.members
+        for each in (seen.first, seen.last)
+        if each.read_seconds is not None
+    ]
     return fields(found) | {
         "members": members,
         "trouble": outage and {"state": outage.state, "text": outage.summary},
         "report": report_on(context, observed),
         "serves": any(seen.serves for seen in observed.endpoints),
+        "worked_seconds_ago": time.monotonic() - max(reads) if reads else None,
         "has_archive": context.has_archive,
     }
 
@@ -142,7 +155,32 @@ def compact(context: Context, *, revision: int) -> bool:
 
 
 def disarm(context: Context, *, kind: str) -> None:
-    """Clear the alarms of one kind, such as NOSPACE."""
+    """Clear the alarms of one kind. After NOSPACE, also free the tombstones that keep the database full."""
+    _clear_alarms(context, kind)
+    if kind == "NOSPACE" and _free_tombstones(context):
+        _clear_alarms(context, kind)  # a write may have raised it again meanwhile
+
+
+def _free_tombstones(context: Context) -> bool:
+    """Compact one revision further and defragment, if the latest compaction has kept many tombstones."""
+    client = context.client
+    cursor = Cursor(client, b"")
+    kept, file = stretch(client, cursor, whole=False), database_of(client)
+    if not (file and kept.is_whole) or tombstones_of(client, cursor, kept.oldest) < WORTH_SHARE * (
+        file.quota or file.size
+    ):
+        return False
+    if not kept.revisions:
+        client.put(REVISION_KEY, b"")
+        client.delete(REVISION_KEY)
+    compact(context, revision=kept.oldest + 1)
+    for seen in latest(context).members:
+        if seen.serves:
+            defragment(context, member=Id(seen.member.id))
+    return True
+
+
+def _clear_alarms(context: Context, kind: str) -> None:
     maintenance = context.client.maintenance
     for alarm in maintenance.alarms():
         if alarm.type == kind:

@@ -6,13 +6,14 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from threading import Lock
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.observing.facts import Observed
 from pyetcd.explore.reverting import Archived
+from pyetcd.explore.undoing import ArchivedChanges
 
 
 class Recent[T]:
@@ -48,6 +49,13 @@ class Lookups(Protocol):
     def of(self, revision: int, key: bytes, value: bytes | None) -> dict[str, str]: ...
 
 
+class Planned(NamedTuple):
+    """A plan of Undo, and the `phrase` that the user must type to confirm it, if any."""
+
+    plan: explore.RevertPlan
+    phrase: str
+
+
 @dataclass(slots=True)
 class Context:
     """Actions run in several threads, so they replace a field's value and never change it in place."""
@@ -57,8 +65,9 @@ class Context:
     may_write: bool
     compared: dict[str, list[explore.Change]] = field(default_factory=dict)  # the latest import, by plan ID
     archived: Archived | None = None  # serves the revisions that the cluster has compacted
+    archived_changes: ArchivedChanges | None = None  # and their changes
     lookups: Callable[[], Lookups] | None = None
-    undos: dict[str, tuple[bytes, explore.RevertPlan]] = field(default_factory=dict)  # with their prefixes
+    undos: dict[str, Planned] = field(default_factory=dict)  # the latest, by plan ID
     is_root: bool | None = None  # as last asked; asking adds an entry to the cluster's log
     has_archive: bool = False  # a flag names one, or a member keeps one
     variables: dict[str, str] = field(default_factory=dict)  # for the commands of cures

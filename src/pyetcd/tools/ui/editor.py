@@ -53,8 +53,8 @@ def conflict(context: Context, *, key: bytes, original: Source | None, yours: So
     old, new = original.value() if original else None, yours.value()
     return {
         "current": current and described(current),
-        "theirs": explore.diff(old, current.value if current else None),
-        "yours": explore.diff(old, new),
+        "theirs": explore.diff(old, current.value if current else None, whole=True),
+        "yours": explore.diff(old, new, whole=True),
         "merged": _merged(old, current.value, yours) if old and current else None,
     }
 

@@ -24,14 +24,28 @@ def snapshot(context: Context, *, member: Id, serializable: bool = False) -> Ste
 
 
 def export(
-    context: Context, *, prefix: bytes, format: str, strip_prefix: bool = False, skip_leased: bool = False
+    context: Context,
+    *,
+    prefix: bytes,
+    format: str,
+    strip_prefix: bool = False,
+    skip_leased: bool = False,
+    skip_binary: bool = False,
 ) -> Steps:
     """Yield the parts of the file. The last one is empty, and has the warnings."""
     report = explore.ExportReport()
     for step in explore.export(
-        context.client, prefix, format, strip_prefix=strip_prefix, skip_leased=skip_leased, report=report
+        context.client,
+        prefix,
+        format,
+        strip_prefix=strip_prefix,
+        skip_leased=skip_leased,
+        skip_binary=skip_binary,
+        report=report,
     ):
         yield file_part(step.done, step.total, step.result)
+    if not report.count:
+        raise explore.Refused("No key has this prefix, so there is nothing to export.")
     if report.is_large and format == "etcd":
         report.warnings.append("the file is too large to import on this page; use `etcdctl import`")
     yield fields(file_part(step.done, step.total, b"")) | {"warnings": report.warnings}
@@ -75,7 +89,7 @@ def compare(
 
 def compared_diff(context: Context, *, plan: str, row: int) -> object:
     (change,) = _chosen(context, plan, [row])
-    return explore.diff(change.old, change.new)
+    return explore.diff(change.old, change.new, whole=True)
 
 
 def write_compared(context: Context, *, plan: str, rows: list[int]) -> Steps:

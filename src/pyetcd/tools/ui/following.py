@@ -11,6 +11,7 @@ from pyetcd import explore
 from pyetcd.client.errors import Compacted
 from pyetcd.client.results import Event
 from pyetcd.explore.moments import change_of
+from pyetcd.explore.replay import REVISIONS_MAX
 from pyetcd.tools.ui.context import Context
 from pyetcd.tools.ui.messages import Steps
 from pyetcd.tools.ui.values import difference
@@ -21,14 +22,23 @@ VALUE_BYTES_MAX: Final = 32_000_000  # nor more of their values, which its filte
 COMPARING_SECONDS: Final = 0.5  # in each step; the newest events come first, and the rest get no fields
 
 
-def changes(context: Context, *, prefix: bytes) -> Steps:
-    """Yield the latest events of each step, their `count`, and whether a member serves the watches."""
+def changes(context: Context, *, prefix: bytes, after: int = 0) -> Steps:
+    """Yield the latest events of each step, their `count`, and whether a member serves the watches.
+
+    To go on later, pass the revision that a step has `reached` as `after`. Raises Compacted.
+    """
+    client = context.client
+    spans = explore.readable(client, prefix)
+    now = client.range(spans[0].key, count_only=True).revision if spans else 0
+    reached = after or now
+    if now - reached > REVISIONS_MAX:
+        raise Compacted("reading so much history could delay a Go member's writes")
     with ExitStack() as stack:
         watches = [
-            stack.enter_context(context.client.watch(key, end=end or None, previous=True))
-            for key, end in explore.readable(context.client, prefix)
+            stack.enter_context(client.watch(key, end=end or None, start_revision=reached + 1, previous=True))
+            for key, end in spans
         ]
-        yield {"events": [], "count": 0, "connected": True}
+        yield {"events": [], "count": 0, "connected": True, "reached": reached}
         while True:
             count, latest = 0, list[Event]()
             for watch in watches:
@@ -42,7 +52,9 @@ def changes(context: Context, *, prefix: bytes) -> Steps:
                 latest += events
             latest.sort(key=lambda event: event.revision)
             connected = all(watch.connected for watch in watches)
-            yield {"events": _described(latest[-EVENTS_MAX:]), "count": count, "connected": connected}
+            reached = max([reached, *(watch.revision for watch in watches)])
+            described = _described(latest[-EVENTS_MAX:])
+            yield {"events": described, "count": count, "connected": connected, "reached": reached}
 
 
 def _described(events: list[Event]) -> list[object]:
@@ -67,7 +79,7 @@ def change_diff(context: Context, *, key: bytes, revision: int) -> object:
         old, new = (context.client.get(key, revision=each) for each in (revision - 1, revision))
     except Compacted:
         raise explore.Refused("These versions have been compacted.") from None
-    return explore.diff(old.value if old else None, new.value if new else None)
+    return explore.diff(old.value if old else None, new.value if new else None, whole=True)
 
 
 def follow(context: Context, *, key: bytes) -> Steps:

@@ -9,7 +9,9 @@ from typing import Final
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import Compacted, PermissionDenied
+from pyetcd.client.results import KeyValue
 from pyetcd.explore import past
+from pyetcd.explore.replay import oldest_revision
 from pyetcd.tools.ui.cluster import latest
 from pyetcd.tools.ui.context import Context
 from pyetcd.tools.ui.messages import Steps, fields, id_text, paced
@@ -90,12 +92,20 @@ def authors(context: Context, *, keys: list[bytes], revisions: list[int]) -> obj
     """Say who changed each key at its revision. The cluster must show that change to the page's user."""
     if context.lookups is None:
         raise explore.Refused("This session cannot read an archive.")
-    lookups = context.lookups()
+    client, lookups = context.client, context.lookups()
+
+    def version(key: bytes, revision: int) -> KeyValue | None:
+        """Read a key at a revision, or else at the oldest one. A compaction keeps each latest version."""
+        with suppress(Compacted):
+            return client.get(key, revision=revision)
+        return client.get(
+            key, revision=oldest_revision(client, key, client.range(key, count_only=True).revision)
+        )
 
     def text(key: bytes, revision: int) -> str:
         with suppress(Compacted):
-            kv = context.client.get(key, revision=revision)
-            if kv.mod_revision == revision if kv else context.client.get(key, revision=revision - 1):
+            kv = version(key, revision)
+            if kv.mod_revision == revision if kv else client.get(key, revision=revision - 1):
                 return lookups.of(revision, key, kv and kv.value).get("text", "")
         return ""
 
@@ -110,8 +120,8 @@ def _is_scan_harmless(context: Context) -> bool:
     return is_small or all(seen.is_pyetcd for seen in observed.voters)
 
 
-def deleted_keys(context: Context, *, prefix: bytes, whole: bool = False) -> Steps:
-    yield from paced(explore.deleted_keys(context.client, prefix, whole=whole))
+def deleted_keys(context: Context, *, prefix: bytes, text: str = "", whole: bool = False) -> Steps:
+    yield from paced(explore.deleted_keys(context.client, prefix, whole=whole, text=text))
 
 
 def space(context: Context, *, prefix: bytes, separator: bytes, whole: bool = False) -> Steps:

@@ -32,6 +32,11 @@ ID_FIELDS: Final = frozenset({"id", "lease", "leader", "cluster_id"})
 FAILURES: Final[tuple[tuple[type[Exception], str, str], ...]] = (
     (explore.Conflict, "conflict", "The key has changed since you opened it. Nothing was written."),
     (errors.PermissionDenied, "denied", "Your etcd user has no permission for this."),
+    (
+        errors.AuthenticationFailed,
+        "denied",
+        "The cluster refuses this session's login. If its password has changed, restart etcdctl ui.",
+    ),
     (errors.Unavailable, "unavailable", "{outage}"),
     (errors.OutcomeUnknown, "unknown", "The change may or may not have been made. {outage}"),
     (errors.NoSpace, "failed", "The database or the prefix is full. Space shows what fills it."),

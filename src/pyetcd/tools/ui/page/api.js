@@ -4,6 +4,7 @@
 export const session = {};
 
 const IDLE_MS = 150;
+const RETRY_MS = 2000;
 
 // A tab keeps the token with which it has started. Another tab may store that of a new process on the same port,
 // whose cluster is not the one that this tab shows.
@@ -89,6 +90,18 @@ export async function* steps(name, parameters = {}, signal = undefined) {
   } finally {
     const stop = (ticket) => ticket && post("stop", token, ticket);
     pending.then((messages) => stop(messages.at(-1)?.more)).catch(() => {}); // reported above, or of no interest
+  }
+}
+
+/** Like `call`, for a side note whose failure the view's own request reports. It tries until the cluster answers. */
+export async function patiently(name, signal) {
+  for (;;) {
+    try {
+      return await call(name, {}, signal);
+    } catch (error) {
+      if (signal.aborted || error.kind === "denied") throw error;
+      await sleep(RETRY_MS);
+    }
   }
 }
 

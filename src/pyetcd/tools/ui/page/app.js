@@ -5,7 +5,7 @@
 // function gets each new address of the view first, and returns true if it has shown it in place. `resume` returns
 // the parameters for the view's link in the sidebar.
 
-import { call, session, signIn } from "./api.js";
+import { patiently, session, signIn } from "./api.js";
 import { fill, h, icon } from "./dom.js";
 import { onShortcut, showShortcuts } from "./keyboard.js";
 import { startPulse, statusLine, troubleBanner } from "./pulse.js";
@@ -71,7 +71,7 @@ function drawSidebar() {
       ),
     ),
   );
-  call("rights").then(
+  patiently("rights", running.signal).then(
     ({ user }) => fill(identity, user && ["Signed in as ", h("b", user)]),
     () => identity.remove(),
   );

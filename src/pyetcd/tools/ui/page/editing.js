@@ -9,8 +9,8 @@ import { currentRoute, go } from "./routes.js";
 import { diffBlock, valueBlock } from "./values.js";
 import { card, field, input, notice, toast } from "./widgets.js";
 
-const ttlField = (hint) =>
-  field("Time to live in seconds", input("ttl", "", { type: "number", min: 1, max: 9e9 }), hint);
+const ttlField = (required = false) =>
+  field("Time to live in seconds", input("ttl", "", { type: "number", min: 1, max: 9e9, required }));
 
 /** Show a key beside the list that is open. */
 const showKey = (key, deleted) => go("key", { ...currentRoute().parameters, key, deleted });
@@ -64,13 +64,15 @@ async function showConflict(change, original) {
   const saveBoth = async () => void (await save({ ...change, source: merged.source }, current));
   const leases = [original, current].filter(Boolean).map((kv) => kv.lease);
   const clashes = merged?.clashes.map((path, index) => [index > 0 && ", ", h("code", path)]) ?? [];
+  const hasExpired = !current && original?.lease && !(await call("lease", { id: original.lease }));
+  const whatHappened = hasExpired ? "This key is gone, and its lease has ended" : `Someone else ${current ? "changed" : "deleted"} this key`;
   dialog({
-    title: original ? `Someone else ${current ? "changed" : "deleted"} this key` : "This key already exists",
+    title: original ? whatHappened : "This key already exists",
     content: [
       notice("warn", "Nothing was overwritten. Cancel to return to your version."),
       h(
         "div.columns",
-        card("Their change", current && h("small", `revision ${current.mod_revision}`), diffBlock(theirs, leases)),
+        card(hasExpired ? "What is gone" : "Their change", current && h("small", `revision ${current.mod_revision}`), diffBlock(theirs, leases)),
         card("Your change", null, diffBlock(yours)),
         merged && card("Both together", null, diffBlock(merged.diff)),
       ),
@@ -115,10 +117,11 @@ export const setTimeToLive = (kv) =>
     title: "Set a time to live",
     content: [
       h("p", h("code", kv.key), " gets a new lease, and is deleted when that expires."),
-      ttlField("Leave it empty to keep the key without a lease."),
+      ttlField(true),
     ],
     confirm: "Save",
     run: ({ ttl }) => write({ key: kv.key, source: kv.source, ttl: Number(ttl) }, kv),
+    other: kv.lease && ["Keep for ever", () => write({ key: kv.key, source: kv.source, ttl: 0 }, kv)],
   });
 
 /** Save the value of the version `old` over `current`, which is null if the key is deleted. */

@@ -1,6 +1,6 @@
 // Splits keys into folders, and tells a user with limited rights what they see.
 
-import { call } from "./api.js";
+import { patiently } from "./api.js";
 import { fill, h } from "./dom.js";
 import { href } from "./routes.js";
 import { notice } from "./widgets.js";
@@ -34,7 +34,7 @@ export const scope = (prefix) => (prefix ? ["every key that starts with ", h("co
 /** Describe the keys that a permission covers. */
 export function grantRange({ key, range_end, prefix }) {
   if (prefix === "") return "all keys";
-  if (prefix) return h("a", { href: href("keys", { prefix }) }, h("code", `${prefix}*`));
+  if (prefix) return h("span", "the prefix ", h("a", { href: href("keys", { prefix }) }, h("code", prefix)));
   if (range_end === "\\x00") return h("span", "from ", h("code", key), " on");
   return h("span", h("code", key), range_end && [" up to ", h("code", range_end)]);
 }
@@ -49,6 +49,6 @@ export function rightsNotice(signal) {
     const rest = ranges.length ? ["only ", ranges, ". All other keys are hidden."] : "no keys.";
     fill(place, notice("accent", [user ? `User ${user}` : "You", " may read ", rest]));
   }
-  call("rights", {}, signal).then(show, () => {}); // the view's own request reports a failure
+  patiently("rights", signal).then(show, () => {});
   return place;
 }

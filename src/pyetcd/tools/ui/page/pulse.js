@@ -64,17 +64,17 @@ async function beat() {
   try {
     pulse.samples.push(await call("overview", {}, AbortSignal.timeout(PATIENCE_MS)));
     pulse.samples.splice(0, pulse.samples.length - SAMPLES_MAX);
-    const { trouble, has_archive, serves, cluster_id } = pulse.samples.at(-1);
+    const { trouble, has_archive, serves, worked_seconds_ago, cluster_id } = pulse.samples.at(-1);
     clusterId ??= cluster_id;
     if (cluster_id && cluster_id !== clusterId) signOut("The endpoints now serve another cluster. Reload to see it.");
     isServed = serves;
+    if (worked_seconds_ago !== null) servedAt = clock(new Date(Date.now() - 1000 * worked_seconds_ago));
     session.has_archive = has_archive;
     Object.assign(pulse, { trouble, refusal: null });
   } catch (error) {
     Object.assign(pulse, { trouble: blind(error), refusal: error.kind === "denied" && error });
   }
   const { trouble, samples, refusal } = pulse;
-  if (!trouble) servedAt = clock();
   const stale = servedAt && ` It last worked at ${servedAt}, and what you see may be out of date.`;
   const urgent = samples.at(-1)?.report.findings.filter((each) => each.check in URGENT);
   const notices = urgent?.map((each) => notice(STATES[each.severity][1], each.summary));

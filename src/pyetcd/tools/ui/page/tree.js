@@ -53,25 +53,44 @@ export function keyTree({ prefix, separator, signal, link, say }) {
   }
 
   function level(asked) {
-    const [list, end] = [h("div"), h("div")];
+    const [ahead, list, end] = [h("div"), h("div"), h("div")];
     let nodes = new Map();
-    let loading;
-    const reveal = () => nodes.forEach((node, key) => wanted.startsWith(key) && node.reveal?.());
+    let loading, hasMore, pinned; // `pinned` leads to the wanted key, if that lies beyond the loaded entries
+    const parentOf = (page) => (separator ? (foldersOf(page.prefix).at(-1) ?? "") : "");
+    const nodeFor = (entry, page) => (entry.is_folder ? folder : leaf)(entry, within(parentOf(page), entry.key));
+    const leadsToWanted = (key, node) => (node.reveal ? wanted.startsWith(key) : wanted === key);
+
+    async function reveal() {
+      const loaded = [...nodes].find(([key, node]) => leadsToWanted(key, node))?.[1];
+      if (!loaded && pinned && leadsToWanted(pinned.key, pinned)) return pinned.reveal?.();
+      fill(ahead, (pinned = null));
+      if (loaded || !hasMore || !wanted || !wanted.startsWith(asked)) return loaded?.reveal?.();
+      const key = wanted;
+      const page = await call("list_keys", { prefix: asked, separator, start: key }, signal).catch(() => null);
+      const entry = page?.entries[0];
+      if (!entry || key !== wanted) return;
+      const node = { ...nodeFor(entry, page), key: entry.key };
+      if (!leadsToWanted(entry.key, node) || nodes.has(entry.key)) return;
+      (pinned = node).show(entry);
+      fill(ahead, node.element, h("small.padded", "The entry above comes further down in this list."));
+      node.reveal?.();
+      list.dispatchEvent(new Event("listed", { bubbles: true }));
+    }
 
     function show(entries, page, isFirst) {
       const known = nodes;
-      const parent = separator ? (foldersOf(page.prefix).at(-1) ?? "") : "";
+      hasMore = page.next !== null;
       const isNew = !known.size;
       if (isFirst) nodes = new Map();
       for (const entry of entries) {
-        const node = known.get(entry.key) ?? (entry.is_folder ? folder : leaf)(entry, within(parent, entry.key));
+        const node = known.get(entry.key) ?? nodeFor(entry, page);
         nodes.set(entry.key, node);
         node.show(entry);
         if (isNew && entry.is_folder && entry.count === page.total) node.element.open = true;
       }
       const nothing = asked ? "No key has this prefix." : "There are no keys yet.";
       arrange(list, nodes.size ? [...nodes.values()].map((node) => node.element) : [empty(nothing)]);
-      if (isNew) reveal();
+      if (isNew || nodes.has(pinned?.key)) reveal();
       if (asked === prefix && isFirst) say(`${plural(page.total, "key")}, listed at ${clock()}`);
       list.dispatchEvent(new Event("listed", { bubbles: true }));
     }
@@ -94,7 +113,7 @@ export function keyTree({ prefix, separator, signal, link, say }) {
     }
 
     refresh();
-    return { element: h("div.level", list, end), refresh, reveal };
+    return { element: h("div.level", ahead, list, end), refresh, reveal };
   }
 
   const top = level(prefix);
@@ -127,18 +146,18 @@ export function matches({ prefix, text, signal, link, say }) {
   return { element: h("div", list, loader(signal, load, "Searching")) };
 }
 
-export function deletedKeys({ prefix, signal, link, say }) {
+export function deletedKeys({ prefix, text, signal, link, say }) {
   const element = h("div");
   function read(whole) {
     async function load({ signal, report }) {
       let step;
-      for await (step of steps("deleted_keys", { prefix, whole }, signal)) report(step);
+      for await (step of steps("deleted_keys", { prefix, text, whole }, signal)) report(step);
       const { keys, more, replayed } = step.result;
       say(more ? `The latest ${number(keys.length)} deleted keys` : plural(keys.length, "deleted key"));
       fill(
         element,
         keys.map(({ key, revision }) => keyNode(key, key, link(key, revision), `revision ${revision}`, "remove")),
-        !keys.length && empty("No deleted key was found."),
+        !keys.length && empty(text ? "No deleted key has this text in its name." : "No deleted key was found."),
         partOfHistory(replayed, () => read(true)),
       );
     }

@@ -180,7 +180,7 @@ function passwordFields(required, hint) {
   const oninput = () => again.setCustomValidity(first.value === again.value ? "" : "The passwords differ.");
   const attributes = { type: "password", autocomplete: "new-password", required, oninput };
   const [first, again] = [input("password", "", attributes), input(null, "", attributes)];
-  return [field("Password", first, hint), field("Password again", again)];
+  return [field("Password", first, `At most 72 bytes. ${hint}`), field("Password again", again)];
 }
 
 const addUser = () =>
@@ -228,7 +228,7 @@ const addRole = () =>
   });
 
 function grantPermission(role) {
-  const key = input("key", "", { required: true, oninput: () => key.setCustomValidity(key.value.endsWith("*") ? NO_WILDCARD : "") });
+  const key = input("key", "", { required: true, oninput: () => key.setCustomValidity(key.value.includes("*") ? NO_WILDCARD : "") });
   const end = input("end", "", { required: true, disabled: true });
   const keyField = field("Key or prefix", key);
   const endField = Object.assign(field("End of the range", end, "This key is not included."), { hidden: true });

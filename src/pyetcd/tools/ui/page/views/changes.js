@@ -1,6 +1,7 @@
 // Changes: live events under a prefix, newest first. A pause holds the table still, and events keep arriving.
 //
-// The feed outlives the view, so that the user can look at a key and come back.
+// The feed outlives the view, so that the user can look at a key and come back. In other views its watch rests,
+// and then goes on where it has stopped.
 
 import { call, session, sleep, steps } from "../api.js";
 import { showDiff } from "../dialogs.js";
@@ -10,7 +11,7 @@ import { rightsNotice } from "../prefixes.js";
 import { liveBadge } from "../pulse.js";
 import { go } from "../routes.js";
 import { difference } from "../values.js";
-import { badge, button, card, changeBadge, empty, failure, field, form, heading, input, keyLink, table, tableRows } from "../widgets.js";
+import { badge, button, card, changeBadge, empty, failure, field, form, heading, input, keyLink, notice, table, tableRows } from "../widgets.js";
 import { every } from "../work.js";
 
 const EVENTS_MAX = 500;
@@ -29,10 +30,7 @@ const COLUMNS = [
 
 let feed; // `events` are the latest, oldest first. `frozen` has those at the start of a pause.
 
-export function stopChanges() {
-  feed?.stop.abort();
-  feed = undefined;
-}
+export const stopChanges = () => feed?.stop.abort();
 
 /** The parameters of the address that leads back to the feed. */
 export const followed = () => ({ prefix: feed?.prefix });
@@ -50,21 +48,25 @@ function latest(events) {
 }
 
 async function listen(own) {
+  const { signal } = (own.stop = new AbortController());
+  Object.assign(own, { connected: undefined, error: undefined });
   try {
-    for await (const { events, count, connected } of steps("changes", { prefix: own.prefix }, own.stop.signal)) {
+    for await (const { events, count, connected, reached } of steps("changes", { prefix: own.prefix, after: own.reached }, signal)) {
       const time = clock();
       if (count) own.events = latest([...own.events, ...events.map((event) => arrived(event, time))]);
-      Object.assign(own, { connected, count: own.count + count });
+      Object.assign(own, { connected, reached, count: own.count + count });
       if (!count) await sleep(IDLE_MS);
     }
   } catch (error) {
+    if (signal.aborted) return;
+    if (error.kind === "compacted") return listen(Object.assign(own, { missedUntil: clock(), reached: 0 }));
     Object.assign(own, { connected: false, error });
   }
 }
 
 function startChanges(prefix) {
   stopChanges();
-  listen((feed = { prefix, since: clock(), events: [], count: 0, filter: "", stop: new AbortController() }));
+  listen((feed = { prefix, since: clock(), events: [], count: 0, reached: 0, filter: "" }));
 }
 
 /** The table is drawn several times a second, so each event remembers its last verdict. */
@@ -75,6 +77,7 @@ function matches(event, wanted) {
 
 export function changesView({ prefix = "" }, signal) {
   if (feed?.prefix !== prefix) startChanges(prefix);
+  else if (feed.stop.signal.aborted) listen(feed);
   const own = feed;
   const list = table(COLUMNS, [], ".events");
   const [state, problem, nothing] = [h("div.row"), h("div"), empty()];
@@ -102,7 +105,8 @@ export function changesView({ prefix = "" }, signal) {
     update(nothing, own.count ? "No event matches." : "No change has been seen yet.");
     update(pause, own.frozen ? "Resume" : "Pause");
     update(state, h("small", plural(own.count, "event")), own.frozen && badge("Paused", "warn"), liveBadge(own.connected));
-    update(problem, own.error && failure(own.error, button("Start again", () => watch(own))));
+    const missed = `Events before ${own.missedUntil} may have been missed: they were compacted, or too many to read.`;
+    update(problem, own.missedUntil && notice("warn", missed), own.error && failure(own.error, button("Start again", () => watch(own))));
   }
 
   every(DRAW_MS, signal, draw);

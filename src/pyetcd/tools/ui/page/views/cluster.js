@@ -213,10 +213,17 @@ const compact = (latest) =>
     },
   });
 
+const FREES_TOMBSTONES =
+  "If the tombstones of a large deletion still fill the database, this also puts and deletes the key .pyetcd/revision, " +
+  "compacts one revision further, and defragments each member.";
+
 const disarm = (kind) =>
   dialog({
     title: `Disarm the alarm ${kind}?`,
-    content: h("p", "It returns if its cause remains.", kind === "NOSPACE" && " Compact and defragment first."),
+    content: [
+      h("p", "It returns if its cause remains.", kind === "NOSPACE" && " Compact and defragment first."),
+      kind === "NOSPACE" && h("p.muted", FREES_TOMBSTONES),
+    ],
     confirm: "Disarm",
     run: () => call("disarm", { kind }).then(() => toast(`Disarmed ${kind}`)),
   });

@@ -1,6 +1,6 @@
 // The versions of a key that are not compacted, newest first, each with what it changed.
 
-import { call, steps } from "../api.js";
+import { call, session, steps } from "../api.js";
 import { fill, h } from "../dom.js";
 import { putBack } from "../editing.js";
 import { size } from "../format.js";
@@ -11,6 +11,9 @@ import { loader } from "../work.js";
 
 const VERSIONS_PER_LOAD = 20;
 const UNREAD = `The history may have versions from before a deletion of this key. ${COST}`;
+
+const inArchive = (key) =>
+  session.has_archive && [" The archive may have older ones: ", h("code", "etcdctl archive log"), " lists them for ", h("code", key), ", and Undo takes their revisions."];
 
 export function historyList(key, current, signal) {
   const [list, rest, note] = [h("div.stack"), h("div"), h("small")];
@@ -36,10 +39,10 @@ export function historyList(key, current, signal) {
       if (version.needs_scan) return void fill(rest, notice("plain", UNREAD, button("Read all history", readAll)));
       places.set(version.revision, h("small"));
       list.append(versionCard(key, version, current, places.get(version.revision)));
-      if (version.cut) return void list.append(notice("plain", "Older versions have been compacted."));
+      if (version.cut) return void list.append(notice("plain", ["Older versions have been compacted.", inArchive(key)]));
       before = version.revision;
     }
-    if (!before) list.append(h("div.card", empty("The cluster has no version of this key.")));
+    if (!before) list.append(h("div.card", empty("The cluster has no version of this key.", inArchive(key))));
     return places.size === VERSIONS_PER_LOAD;
   }
 

@@ -29,6 +29,7 @@ const ROWS_PER_LOAD = 200;
 const NAMED_KEYS_MAX = 8;
 const FORMATS = { "": "Detect", json: "JSON", yaml: "YAML", env: "KEY=value", etcd: "etcd export" };
 const STATES = { create: ["new", "good"], update: ["different", "warn"], same: ["same"] };
+const FILTERS = { "": "All keys", "create update": "New and different", create: "New", update: "Different", same: "Same" };
 
 const isWritable = (row) => row.action !== "same" && !row.read_only;
 
@@ -37,12 +38,14 @@ export function importView(_, leaving) {
     "div.stack",
     h("div.card", empty("Choose a file: JSON, YAML, KEY=value lines, or an export of another etcd.")),
   );
+  const unticked = new Set(); // keys; they stay so when the same file is compared again
   let replaced;
 
   /** A comparison holds only for the choices that it was made with. */
   function oninput() {
     if (!replaced) return;
     replaced.abort();
+    unticked.clear();
     fill(result, h("div.card", empty("Your choices have changed. Press Compare.")));
   }
 
@@ -63,12 +66,12 @@ export function importView(_, leaving) {
       let step;
       for await (step of steps("compare", parameters, signal)) {
         report(step);
-        for (const row of step.result.rows) rows.push({ ...row, index: rows.length, chosen: isWritable(row) });
+        for (const row of step.result.rows) rows.push({ ...row, index: rows.length });
       }
       fill(
         result,
         warningNotices(step.result.warnings),
-        rows.length ? comparison(step.result.plan, rows, showWritten, shown) : notice("warn", "No key is left."),
+        rows.length ? comparison(step.result.plan, rows, unticked, showWritten, shown) : notice("warn", "No key is left."),
       );
     }
     fill(result, loader(shown, load, "Comparing"));
@@ -108,24 +111,25 @@ function base64Of(file) {
   });
 }
 
-function comparison(plan, rows, showWritten, signal) {
-  const chosen = () => rows.filter((row) => row.chosen);
+function comparison(plan, rows, unticked, showWritten, signal) {
+  const chosen = () => rows.filter((row) => isWritable(row) && !unticked.has(row.key));
+  const choose = (row, value) => (value ? unticked.delete(row.key) : unticked.add(row.key));
   const write = button("", () => confirmWrite(plan, chosen(), showWritten), { look: ".primary" });
   const showCount = () => (fill(write, `Write ${plural(chosen().length, "key")}`).disabled = !chosen().length);
 
   function checkbox(row) {
     function onchange(event) {
-      row.chosen = event.target.checked;
+      choose(row, event.target.checked);
       showCount();
     }
     return (
       isWritable(row) &&
-      h("input", { type: "checkbox", checked: row.chosen, "aria-label": `Write ${row.key}`, onchange })
+      h("input", { type: "checkbox", checked: !unticked.has(row.key), "aria-label": `Write ${row.key}`, onchange })
     );
   }
 
   function chooseAll(value) {
-    for (const row of rows) row.chosen = value && isWritable(row);
+    for (const row of listed) choose(row, value);
     for (const box of list.querySelectorAll("input")) box.checked = value;
     showCount();
   }
@@ -142,9 +146,20 @@ function comparison(plan, rows, showWritten, signal) {
   const list = table(columns);
   function showMore() {
     const { length } = list.tBodies[0].rows;
-    list.tBodies[0].append(...tableRows(columns, rows.slice(length, length + ROWS_PER_LOAD)));
-    return length + ROWS_PER_LOAD < rows.length;
+    list.tBodies[0].append(...tableRows(columns, listed.slice(length, length + ROWS_PER_LOAD)));
+    return length + ROWS_PER_LOAD < listed.length;
   }
+
+  const filter = select("show", FILTERS, rows.length > ROWS_PER_LOAD && rows.some(isWritable) ? "create update" : "");
+  const more = h("div");
+  let listed;
+  function applyFilter() {
+    listed = rows.filter((row) => !filter.value || filter.value.includes(row.action));
+    fill(list.tBodies[0]);
+    fill(more, loader(signal, showMore));
+  }
+  filter.onchange = applyFilter;
+  applyFilter();
 
   showCount();
   const counts = Object.entries(STATES).map(
@@ -158,8 +173,9 @@ function comparison(plan, rows, showWritten, signal) {
   return card(
     counts.join(", "),
     session.write ? actions : h("small", "Start etcdctl ui with --write to import."),
+    h("div.toolbar.padded", field("Show", filter)),
     list,
-    loader(signal, showMore),
+    more,
   );
 }
 

@@ -43,7 +43,7 @@ function listFor(parameters, leaving) {
     say: (text) => fill(summary, text),
   };
   if (listing.text || listing.layout === "deleted")
-    return { name, summary, ...(listing.text ? matches : deletedKeys)({ ...options, signal: leaving }) };
+    return { name, summary, ...(listing.layout === "deleted" ? deletedKeys : matches)({ ...options, signal: leaving }) };
   if (kept?.name === name) {
     kept.refresh();
     return kept;
@@ -115,7 +115,7 @@ export function keysView(parameters, signal, onAddress) {
         "section.card",
         h(
           "header.row.spread",
-          text ? h("h2", "Matches") : choices("Layout", LAYOUTS, layout || "tree", chooseLayout),
+          text ? h("h2", layout === "deleted" ? "Deleted keys that match" : "Matches") : choices("Layout", LAYOUTS, layout || "tree", chooseLayout),
           button("", reload, { look: ".quiet", symbol: "refresh", label: "Refresh" }),
         ),
         prefix && crumbs("keys", prefix),
@@ -136,7 +136,7 @@ function searchForm({ prefix, text, layout }) {
     submit,
     field("Prefix", input("prefix", prefix)),
     field("Separator", input("separator", separator(), { class: "short", required: true })),
-    field("Text in keys or values", input("text", text, { type: "search" })),
+    field(layout === "deleted" ? "Text in deleted keys" : "Text in keys or values", input("text", text, { type: "search" })),
     h("button", "Search"),
   );
 }
@@ -144,7 +144,8 @@ function searchForm({ prefix, text, layout }) {
 function exportKeys(prefix) {
   const leased = option("leased", "Include leased keys", true);
   const format = select("format", EXPORT_FORMATS);
-  format.onchange = () => (leased.control.checked = format.value === "etcd"); // only this format records leases
+  const binary = Object.assign(option("binary", "Leave out keys whose bytes are not text"), { hidden: true });
+  format.onchange = () => (leased.control.checked = binary.hidden = format.value === "etcd"); // only it records both
   dialog({
     title: "Export keys",
     content: [
@@ -152,12 +153,13 @@ function exportKeys(prefix) {
       field("Format", format),
       prefix && option("strip", "Strip the prefix"),
       leased,
+      binary,
     ],
     confirm: "Download",
     stopped: "Stopped. No file was saved.",
-    async run({ format, strip, leased }, work) {
+    async run({ format, strip, leased, binary }, work) {
       const name = `keys.${format === "etcd" ? "etcd.json" : format}`;
-      const parameters = { prefix, format, strip_prefix: Boolean(strip), skip_leased: !leased };
+      const parameters = { prefix, format, strip_prefix: Boolean(strip), skip_leased: !leased, skip_binary: Boolean(binary) };
       const { warnings } = await download(name, "export", parameters, work);
       if (warnings.length) dialog({ title: `Downloaded ${name}`, content: warningNotices(warnings) });
     },

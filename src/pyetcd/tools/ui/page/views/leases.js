@@ -2,7 +2,7 @@
 
 import { call, session, steps } from "../api.js";
 import { dialog } from "../dialogs.js";
-import { fill, h } from "../dom.js";
+import { arrange, fill, h, update } from "../dom.js";
 import { duration, number, plural } from "../format.js";
 import { rightsNotice } from "../prefixes.js";
 import { href, reload } from "../routes.js";
@@ -11,6 +11,7 @@ import { every, loader } from "../work.js";
 
 const KEYS_UNFOLDED = 3;
 const POLL_MS = 1000;
+const LIST_POLL_MS = 3000;
 
 const revokeButton = (id, label) => button("Revoke", () => revoke(id), { look: ".quiet.danger", label });
 const namedLink = (key, name) => h("a", { href: href("key", { key }) }, h("code", name));
@@ -100,6 +101,7 @@ function countdowns(signal) {
   ];
   every(POLL_MS, signal, async () => {
     for (const [cell, lease] of leases) {
+      if (!cell.isConnected) leases.delete(cell);
       if (!isInView(cell)) continue;
       const show = (info) => fill(cell, info ? timeLeft({ ...lease, ...info }) : badge("ended"));
       await call("lease", { id: lease.id }, signal).then(show, () => fill(cell, "unknown"));
@@ -120,18 +122,36 @@ function leasesCard(signal) {
     session.write && ["", (lease) => revokeButton(lease.id), ".narrow"],
   ];
   const list = Object.assign(table(columns, [], ".stacked"), { hidden: true });
-  const total = h("small");
-  let start = null;
-  async function load({ signal }) {
-    const page = await call("leases", { start }, signal);
-    list.tBodies[0].append(...tableRows(columns, page.leases));
-    list.hidden = false;
-    if (!page.total) list.replaceWith(empty("There are no leases."));
-    fill(total, plural(page.total, "lease"));
-    start = page.next;
-    return start !== null;
+  const [total, nothing] = [h("small"), Object.assign(empty("There are no leases."), { hidden: true })];
+  const pages = []; // each has its `start`, and its `rows` by what they show
+  let next = null;
+
+  /** Read a page again. A row that has not changed stays, with its focus and its unfolded keys. */
+  async function read(page, signal) {
+    const found = await call("leases", { start: page.start }, signal);
+    const end = pages[pages.indexOf(page) + 1]?.start;
+    const rowFor = (lease, name) => [name, page.rows.get(name) ?? tableRows(columns, [lease])[0]];
+    const own = found.leases.filter((lease) => !end || lease.id < end);
+    page.rows = new Map(own.map((lease) => rowFor(lease, JSON.stringify([lease.id, lease.keys, lease.key_count]))));
+    if (!end) ({ next } = found);
+    arrange(list.tBodies[0], pages.flatMap(({ rows }) => [...rows.values()]));
+    list.hidden = !(nothing.hidden = found.total > 0);
+    update(total, plural(found.total, "lease"));
   }
-  return card("All leases", total, list, loader(signal, load));
+
+  async function load({ signal }) {
+    if (pages.at(-1)?.start !== next && (next || !pages.length)) pages.push({ start: next, rows: new Map() });
+    await read(pages.at(-1), signal);
+    return next !== null;
+  }
+
+  const more = h("div", loader(signal, load));
+  every(LIST_POLL_MS, signal, async () => {
+    const isDue = ({ rows }) => (rows.size ? [...rows.values()].some(isInView) : total.hasChildNodes());
+    for (const page of pages.filter(isDue)) await read(page, signal).catch(() => {}); // the banner says why
+    if (next !== null && !more.textContent) fill(more, loader(signal, load));
+  });
+  return card("All leases", total, list, nothing, more);
 }
 
 async function revoke(id, hasChanged) {

@@ -8,10 +8,12 @@ import { crumbs, rightsNotice, separator } from "../prefixes.js";
 import { onPulse, pulse } from "../pulse.js";
 import { href } from "../routes.js";
 import { bar, card, empty, heading, keyLink, notice, table } from "../widgets.js";
-import { loader } from "../work.js";
+import { every, loader } from "../work.js";
 
 const TOP_KEYS = 10;
 const NEARLY_FULL = 0.8;
+const NOTABLE_BYTES = 100_000; // even an empty database has some free pages
+const LIMITS_POLL_MS = 3000;
 
 const taken = (row) => row.size + row.history;
 
@@ -40,10 +42,8 @@ export function spaceView({ prefix = "" }, signal) {
 function limitsCard(signal) {
   const place = h("div");
   const lines = (sentences) => h("div.stack.padded", sentences.map((sentence) => h("p", sentence)));
-  call("limits", {}, signal).then(
-    (sentences) => fill(place, sentences.length > 0 && card("Limits", null, lines(sentences))),
-    () => {},
-  );
+  const show = (sentences) => update(place, sentences.length > 0 && card("Limits", null, lines(sentences)));
+  every(LIMITS_POLL_MS, signal, () => call("limits", {}, signal).then(show, () => {}));
   return place;
 }
 
@@ -58,7 +58,13 @@ function alarmNotice(signal) {
   return place;
 }
 
-function verdict({ prefixes: [first], total }) {
+function verdict({ prefixes: [first], total, database }) {
+  const [most, sentence] = [
+    [database.free, "Free pages take the most, SIZE. A defragmentation of this member returns them."],
+    [database.tombstones, "The tombstones of a deletion take the most, SIZE. A compaction at a later revision frees them."],
+    [database.leases, "Leases take the most, SIZE."],
+  ].reduce((one, other) => (other[0] > one[0] ? other : one));
+  if (!total.prefix && most > Math.max(taken(total), NOTABLE_BYTES)) return sentence.replace("SIZE", size(most));
   if (!first || !taken(first)) return "No key takes any space here.";
   const mostly = first.history > first.size ? "history, which a compaction frees" : "current values";
   const share = `${size(taken(first))} of ${size(taken(total))}`;
@@ -70,30 +76,35 @@ function verdict({ prefixes: [first], total }) {
 function fileCard(found, isComplete) {
   const { total, database, restricted } = found;
   if (!database) return card("Database", null, empty("Your etcd user may not ask for the size of the database."));
-  const { size: bytes, quota, free, other } = database;
+  const { size: bytes, quota, free, other, tombstones, leases, member } = database;
   const hasAllKeys = !total.prefix && !restricted;
   const parts = [
     ["current", "Current values", total.size, plural(total.keys, "key")],
     ["history", "History", total.history, "a compaction frees it"],
+    tombstones > 0 && ["history", "Tombstones", tombstones, "a later compaction frees them"],
+    leases > 0 && ["other", "Leases", leases, "without their keys"],
     isComplete
-      ? ["other", hasAllKeys ? "Overhead" : "Other keys", other, hasAllKeys ? "of pages, leases and users" : "and overhead"]
+      ? ["other", hasAllKeys ? "Overhead" : "Other keys", other, hasAllKeys ? "of pages and users" : "and overhead"]
       : ["other", "Not read yet", other, "and overhead"],
     ["free", "Free pages", free, "a defragmentation returns them"],
-  ];
+  ].filter(Boolean);
+  const shares = Object.entries(Object.groupBy(parts, ([look]) => look)).map(([look, some]) => [look, some.reduce((sum, each) => sum + each[2], 0)]);
+  const others = (pulse.samples.at(-1)?.members ?? []).filter((each) => each.name !== member && each.db_size);
   const ofQuota = quota ? `${percent(bytes, quota)} of the quota of ${size(quota)}` : "The member does not tell its quota";
   return card(
-    `Database: ${size(bytes)}`,
+    `Database${member && ` of ${member}`}: ${size(bytes)}`,
     h(`div.quota${bytes > NEARLY_FULL * quota && quota ? ".full" : ""}`, h("small", ofQuota), quota && bar(bytes, quota)),
     h(
       "div.stack.padded.file",
       isComplete && h("p", verdict(found)),
-      bar(Object.fromEntries(parts.map(([look, , part]) => [look, part])), bytes),
+      bar(Object.fromEntries(shares), bytes),
       h(
         "dl.legend",
         parts.map(([look, name, part, detail]) =>
           h("div", h("dt", h(`span.dot.${look}`), name), h("dd", size(part), h("small", detail))),
         ),
       ),
+      others.length > 0 && h("small", `Each member has its own file. ${others.map((each) => `${each.name}: ${size(each.db_size)}`).join(", ")}.`),
     ),
   );
 }
