@@ -76,7 +76,7 @@ def test_every_size_takes_the_same_units(read: Reader, text: str, size: int) -> 
 
 
 @each_way
-@pytest.mark.parametrize("text", ["256m", "0.5", "-1", "1GBit", "Mi", "1e9", "9999999999TB"])
+@pytest.mark.parametrize("text", ["256m", "0.5", "1.000", "-1", "1GBit", "Mi", "1e9", "9999999999TB"])
 def test_a_doubtful_size_is_refused_with_the_form(read: Reader, text: str) -> None:
     with pytest.raises(REFUSALS, match="256Mi"):
         read("memory-budget-bytes", text)
@@ -120,14 +120,14 @@ def test_repeated_flags_and_items_add_up() -> None:
     [
         *((f"/a/=1KB{joint}/b/=2KB", "by commas") for joint in (" ", ";", "; ", "\n", "|", "")),
         ("a=1000 b=2000", "by commas"),
-        *((f"/a/{joint}/b/=1KB", "by commas") for joint in " ;|&+:"),
-        *((f"a{end}{joint}b{end}=1KB", "by commas") for joint in " ;|&+" for end in "/:"),
-        *((f"{both}=1KB", "by commas") for both in ("/a|/b", "a | b", "a; b", "/(a|b)/")),
+        *((f"/a/{joint}/b/=1KB", "several prefixes") for joint in " ;|&+:"),
+        *((f"a{end}{joint}b{end}=1KB", "several prefixes") for joint in " ;|&+" for end in "/:"),
+        *((f"{both}=1KB", "several prefixes") for both in ("/a|/b", "a | b", "a; b", "/(a|b)/")),
         *((f"{pattern}=1KB", "plain text") for pattern in ("^/a/", "/a/...", "/t{1..3}/")),
         *((f"/{variable}/=1KB", "not expanded") for variable in ("${TENANT}", "$(TENANT)")),
         *((f"{syntax}a/=1KB", "dash or the flag's name") for syntax in ("- ", "--prefix-quota=")),
-        ("/{a,b}/=1KB", "such as /logs/=100MB|by commas"),
-        ("/a/,/b/=1KB", "such as /logs/=100MB|by commas"),
+        ("/{a,b}/=1KB", "such as /logs/=100MB|several prefixes"),
+        ("/a/,/b/=1KB", "such as /logs/=100MB|several prefixes"),
         ('"/a/"=1KB "/b/"=2KB', "by commas"),
         ('"/a/=1KB,/b/=2KB"', "quote only the prefix"),
         ("/a/*=1KB", re.escape('write "/a/*"=SIZE')),

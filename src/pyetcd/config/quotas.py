@@ -1,8 +1,7 @@
 """Parses the list `--prefix-quota`, whose items are PREFIX=SIZE.
 
-Any bytes are a valid prefix, so a slip would give a quota that silently bounds nothing. Blanks around an item
-and its `=` are therefore dropped, and a prefix that looks like a slip is refused. A prefix in double quotes,
-with Go's escapes, is taken as it is.
+Blanks around an item and its `=` are dropped, and a prefix that looks like a slip is refused. A prefix in
+double quotes, with Go's escapes, is taken as it is.
 """
 
 from __future__ import annotations
@@ -12,24 +11,18 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyetcd.base.gotext import GoValueError, quote, unquote
+from pyetcd.proto.prefix_slips import slip_in
 
 QUOTAS_FORM: Final = "PREFIX=SIZE, such as /logs/=100MB"
 
 _ITEM: Final = r'\s*(?:"(?:[^"\\]|\\.)*")?[^,]*'
-_SLIPS: Final = (  # (pattern in a prefix without quotes, what is wrong)
+_SLIPS: Final = (  # those of the list's own syntax: (pattern in a prefix without quotes, what is wrong)
     (
-        r"(?is)=.*[\s;|&]|=[0-9.]+(%|[kmgt]i?b?|b)(?![a-z0-9])"
-        r"|[\s;,|&]/|/[\s;,|&]|/[+:]/|\s[;,|&]|[;,|&]\s"  # a joint beside a slash or a blank
-        r"|(?P<end>[/:._-])[\s;,|&+].*(?P=end)$"  # two prefixes that end alike
-        r"|\{.*,.*\}|\(.*\|.*\)",  # alternatives, as in a shell or a pattern
+        r"(?is)=.*[\s;|&]|=[0-9.]+(%|[kmgt]i?b?|b)(?![a-z0-9])",
         "looks like several quotas: separate them by commas, as in /a/=1MB,/b/=2MB",
     ),
-    (r"\*", "has a *, but prefixes are literal: /logs/=100MB bounds all keys that begin with /logs/"),
-    (r"^\^/|/\.\.\.$|\{\w+\.\.\w+\}", "looks like a pattern, but a prefix is plain text, as in /logs/=100MB"),
-    (r"\$\{\w+\}|\$\(\w+\)", "has a variable that was not expanded"),
     (r"^(?:-\s|-*prefix-quota[=:\s])", f"begins with a list's dash or the flag's name: write {QUOTAS_FORM}"),
-    (r"^['\"\u2018\u201c\[]|['\"\u2019\u201d=]$", "has a stray quote, bracket or = beside its prefix"),
-    (r"[\x00-\x1f\x7f\xa0\u200b\ufeff]", "has an invisible character"),
+    (r"=$", "has a stray = beside its prefix"),
 )
 
 
@@ -83,7 +76,6 @@ def _unquoted(written: str) -> str:
 
 
 def _plain(prefix: str) -> str:
-    for pattern, slip in _SLIPS:
-        if re.search(pattern, prefix):
-            raise GoValueError(f"{slip}. If the keys really begin so, write {quote(prefix)}=SIZE")
+    if slip := next((slip for pattern, slip in _SLIPS if re.search(pattern, prefix)), slip_in(prefix)):
+        raise GoValueError(f"{slip}. If the keys really begin so, write {quote(prefix)}=SIZE")
     return prefix

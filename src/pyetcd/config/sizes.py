@@ -30,7 +30,8 @@ def parse_size(text: str, *, whole_bytes: int | None = None) -> int:
         unit_bytes, scale = whole_bytes, 100 * scale
     else:
         unit_bytes = _LETTERS.get(unit) or _UNITS.get(unit.lower(), 0)
-    is_part_of_a_byte = unit_bytes == 1 and digits % scale != 0  # `0.5` lacks its unit
+    # `0.5` lacks its unit, and the dot of `1.000` may group digits.
+    is_part_of_a_byte = unit_bytes == 1 and decimals not in ("", "0")
     size = digits * unit_bytes // scale
     if not unit_bytes or is_part_of_a_byte or size > INT64_MAX:
         raise refusal

@@ -1,4 +1,4 @@
-"""Finds the passwords in URLs, to hide or refuse them."""
+"""Checks a new password, and finds the passwords in URLs to hide or refuse them."""
 
 from __future__ import annotations
 
@@ -7,6 +7,20 @@ from typing import Final
 
 _WITHOUT_SCHEME: Final = r"(?<![^,])(?![^,:]*(?:://|\bunixs?:))"  # where such an item of a list begins
 _PASSWORD: Final = rf"(?:(?<=://)|{_WITHOUT_SCHEME})[^/?#,:]*:[^,]*@"  # with its user
+
+
+def flaw_of(password: str) -> str:
+    """Return why a new password is refused, as a sentence without its subject, or else "".
+
+    A password must work wherever one is given, and a prompt reads one line without the blanks around it.
+    """
+    if not password:
+        return "is empty"
+    if "\n" in password or "\r" in password:
+        return "has a line break"
+    if password != password.strip():
+        return "begins or ends with a blank, which a prompt would drop"
+    return ""
 
 
 def without_passwords(text: str) -> str:

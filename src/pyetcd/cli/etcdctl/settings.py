@@ -204,7 +204,7 @@ def name_and_password(user: str, password: str, prompt: str) -> tuple[str, str]:
     """Return name and password. `user` may be `name:password`. Prompt for a missing password."""
     if not user:
         return "", ""
-    return split_user(user, password) if password or ":" in user else (user, ask_password(prompt))
+    return split_user(user, password) if password or ":" in user else (user, ask_password(prompt).strip())
 
 
 def ask_password(prompt: str) -> str:
@@ -213,7 +213,7 @@ def ask_password(prompt: str) -> str:
         from getpass import getpass
 
         try:
-            return getpass(prompt).strip()
+            return getpass(prompt)
         except EOFError:
             print(file=sys.stderr)
             return ""
@@ -228,11 +228,11 @@ def ask_password(prompt: str) -> str:
 
 
 def read_password() -> str:
-    """Return the next line of stdin without surrounding blanks. Raise Exit if an empty line precedes text."""
+    """Return the next line of stdin without its line break. Raise Exit if an empty line precedes text."""
     from pyetcd.cli.etcdctl.stdin import STDIN
 
-    password = STDIN.read_line().strip()
-    if not password and STDIN.peek_word():
+    password = STDIN.read_line().rstrip("\r\n")
+    if not password.strip() and STDIN.peek_word():
         cause = f"line {STDIN.number} of standard input is empty, but text follows"
         raise Exit(BAD_ARGS, f"empty password: {cause} (remove the empty line)")
     return password

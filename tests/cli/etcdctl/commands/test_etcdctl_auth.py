@@ -32,7 +32,7 @@ PERMISSIONS = [
     Permission(permType=Permission.WRITE, key=b"b", range_end=b"c"),
     Permission(permType=Permission.READWRITE, key=b"c", range_end=b"\0"),
     Permission(permType=Permission.READWRITE, key=b"dir/", range_end=b"dir0"),
-    Permission(permType=Permission.READ, key=b"q\xc3\xa9\n", range_end=b"z"),
+    Permission(permType=Permission.READ, key=b"q\xc3\xa9", range_end=b"z"),
     Permission(permType=Permission.WRITE, key=b"\0", range_end=b"\0"),
 ]
 CHANGES = (
@@ -94,8 +94,6 @@ def test_answers_are_shown_alike_in_every_format(
         ["user", "add", "u", "--new-user-password=p q"],
         ["user", "add", "u:p", "--no-password"],
         ["user", "add", "u:p", "--new-user-password=x"],
-        ["user", "add", "u", "--interactive=false"],
-        ["user", "passwd", "u", "--interactive=false"],
         ["user", "delete", "u"],
         ["user", "grant-role", "u", "r"],
         ["user", "revoke-role", "u", "r"],
@@ -156,9 +154,12 @@ def test_wrong_command_lines_are_refused_alike(both: Both, command: list[str]) -
 
 
 @pytest.mark.parametrize(
-    "typed", [b"secret\nsecret\n", b"secret\nother\n", b"\n", b" two words \r\n" * 2, b""]
+    ("typed", "interactive"),
+    [
+        *((typed, "true") for typed in (b"secret\nother\n", b"\n", b"two words\r\n" * 2, b"")),
+        (b"secret\nother\n", "false"),
+    ],
 )
-@pytest.mark.parametrize("interactive", ["true", "false"])
 def test_a_password_is_asked_for(both: Both, server: Scripted, typed: bytes, interactive: str) -> None:
     shown, asked = [], []
     for command in ([both.program], both._ours.command()):

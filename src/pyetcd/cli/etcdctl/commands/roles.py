@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from pyetcd.base.gotext import quote
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.users import auth_call
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
+from pyetcd.proto.prefix_slips import slip_in
 
 PERMISSIONS = {"READ": 0, "WRITE": 1, "READWRITE": 2}
 SMALLEST_KEY = OPEN_END = b"\0"
@@ -46,6 +48,9 @@ def grant_permission(call: Invocation) -> None:
     if permission is None:
         raise Exit(BAD_ARGS, f"invalid permission type: {kind}")
     key, end = _span(call, call.args[2:])
+    if (call.on("prefix") or not end) and (slip := slip_in(call.args[2])):
+        remedy = "grant a range from <key> to <endkey>, or use `etcdctl apply`"
+        raise Exit(BAD_ARGS, f"{quote(key)} {slip}. If the keys really look so, {remedy}")
     session = Session(call)
     given = Message("authpb.Permission", permType=permission, key=key, range_end=end)
     request = Message("etcdserverpb.AuthRoleGrantPermissionRequest", name=role, perm=given)
@@ -69,20 +74,16 @@ def revoke_permission(call: Invocation) -> None:
 def _span(call: Invocation, words: list[str]) -> tuple[bytes, bytes]:
     """Return the key and range end of a permission."""
     prefix, from_key = call.on("prefix"), call.on("from-key")
-    both = "--from-key and --prefix flags are mutually exclusive"
     key = raw(words[0])
-    if not key:
-        if prefix and from_key:
-            raise Exit(BAD_ARGS, both)
-        return SMALLEST_KEY, OPEN_END if prefix or from_key else b""
-    if len(words) == 1:
-        if prefix and from_key:
-            raise Exit(BAD_ARGS, both)
-        if prefix:
-            return key, prefix_end(key)
-        return key, OPEN_END if from_key else b""
-    if prefix:
-        raise Exit(BAD_ARGS, "unexpected endkey argument with --prefix flag")
-    if from_key:
-        raise Exit(BAD_ARGS, "unexpected endkey argument with --from-key flag")
-    return key, raw(words[1])
+    if len(words) > 1:
+        if prefix or from_key:
+            flag = "--prefix" if prefix else "--from-key"
+            raise Exit(BAD_ARGS, f"unexpected endkey argument with {flag} flag")
+        if words[1] and not key:
+            raise Exit(BAD_ARGS, "the key before endkey is empty: name the first key of the range")
+        return key or SMALLEST_KEY, raw(words[1])
+    if prefix and from_key:
+        raise Exit(BAD_ARGS, "--from-key and --prefix flags are mutually exclusive")
+    if prefix and key:
+        return key, prefix_end(key)
+    return key or SMALLEST_KEY, OPEN_END if prefix or from_key else b""

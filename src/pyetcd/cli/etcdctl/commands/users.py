@@ -5,12 +5,15 @@ They wait for a server as long as it takes, whatever `--command-timeout` says, a
 
 from __future__ import annotations
 
+import sys
+
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.etcdctl.settings import ask_password, read_password
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.net.dialing import Deadline
+from pyetcd.net.passwords import flaw_of
 from pyetcd.proto.lite import Message
 
 
@@ -21,20 +24,9 @@ def auth_call(session: Session, method: str, request: Message, *, reads: bool = 
 
 
 def add(call: Invocation) -> None:
-    (user,) = call.args
-    password = call.text("new-user-password")
-    without = call.on("no-password")
-    if without:
-        password = ""
-    elif not password:
-        name, colon, password = user.partition(":")
-        if not colon:
-            password = _password_of(call, user)
-        elif not name:
-            raise Exit(BAD_ARGS, "empty user name is not allowed")
-        user = name if colon else user
+    user, password = _new_user(call)
     session = Session(call)
-    options = Message("authpb.UserAddOptions", no_password=without)
+    options = Message("authpb.UserAddOptions", no_password=not password)
     request = Message("etcdserverpb.AuthUserAddRequest", name=user, password=password, options=options)
     session.printer.done(f"User {user} created", auth_call(session, "UserAdd", request))
 
@@ -69,7 +61,7 @@ def list_users(call: Invocation) -> None:
 
 def change_password(call: Invocation) -> None:
     (user,) = call.args
-    password = _password_of(call, user)
+    password = _checked(_password_of(call, user))
     session = Session(call)
     request = Message("etcdserverpb.AuthUserChangePasswordRequest", name=user, password=password)
     session.printer.done("Password updated", auth_call(session, "UserChangePassword", request))
@@ -91,14 +83,38 @@ def revoke_role(call: Invocation) -> None:
     session.printer.done(f"Role {role} is revoked from user {user}", answer)
 
 
+def _new_user(call: Invocation) -> tuple[str, str]:
+    """Return the name and the password for `user add`. Without a password, only a certificate logs in."""
+    (user,) = call.args
+    if call.on("no-password"):
+        if call.text("new-user-password"):
+            raise Exit(BAD_ARGS, "--no-password and --new-user-password exclude each other")
+        return user, ""
+    if call.flags["new-user-password"].changed:
+        return user, _checked(call.text("new-user-password"))
+    name, colon, password = user.partition(":")
+    if colon and not name:
+        raise Exit(BAD_ARGS, "empty user name is not allowed")
+    if not colon:
+        password = _password_of(call, user)
+        if not password and not call.on("interactive") and sys.stdin.isatty():
+            # etcd's own tests add a user by pressing Enter here. Nobody may log in with an empty password.
+            print(f"Warning: without a password, {user} logs in only with a certificate.", file=sys.stderr)
+            return user, ""
+    return name, _checked(password)
+
+
 def _password_of(call: Invocation, user: str) -> str:
-    """Prompt twice for a new password. With --interactive=false, take the first word on stdin."""
+    """Prompt twice for a new password. With --interactive=false, take the next line of stdin."""
     if not call.on("interactive"):
-        words = read_password().split()
-        return words[0] if words else ""
+        return read_password()
     password = ask_password(f"Password of {user}: ")
-    if not password:
-        raise Exit(BAD_ARGS, "empty password")
-    if ask_password(f"Type password of {user} again for confirmation: ") != password:
+    if password and ask_password(f"Type password of {user} again for confirmation: ") != password:
         raise Exit(BAD_ARGS, "given passwords are different")
+    return password
+
+
+def _checked(password: str) -> str:
+    if flaw := flaw_of(password):
+        raise Exit(BAD_ARGS, f"the password {flaw}" if password else "empty password")
     return password

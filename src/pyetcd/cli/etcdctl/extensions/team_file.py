@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
 from typing import get_args
 
@@ -23,11 +24,15 @@ from pyetcd.explore.access import ROOT
 from pyetcd.explore.documents import Name, Tree, parse_yaml, refusal
 from pyetcd.explore.files.importing import text_of
 from pyetcd.explore.spans import FIRST_KEY, NO_END
+from pyetcd.net.passwords import flaw_of
 from pyetcd.proto.limits import Kind, Limit, LimitError, decode
+from pyetcd.proto.prefix_slips import escaped, slip_in
 
 FILE_BYTES_MAX = 16 << 20
 PASSWORD_BYTES_MAX = 72  # bcrypt's
 _PASSWORD_FIELDS = ("password-file", "password-env", "no-password")
+_KEY_FIELDS = ("prefix", "key", "from", "to")
+_HIGH_BYTE = re.compile(r"(?<!\\)(?:\\\\)*\\x[89a-fA-F]")  # after a backslash that is not itself escaped
 _UNITS = {"GiB": 1 << 30, "GB": 10**9, "MiB": 1 << 20, "MB": 10**6, "KiB": 1 << 10, "kB": 10**3}
 
 Permissions = dict[Span, Access]  # a span without an end is a single key
@@ -63,6 +68,7 @@ def read(data: bytes, directory: Path) -> Teams:
         raise Refused(
             "the file has several documents; remove the lines `---`" if documents else "the file is empty"
         )
+    _refuse_bytes_in_double_quotes(text)
     top = _Fields(Name.at(1, "the file"), documents[0], "authentication", "roles", "users", "limits")
     if "authentication" in top and not top.flag("authentication"):
         raise top.refusal("authentication", "apply never turns authentication off; remove this line")
@@ -76,6 +82,18 @@ def read(data: bytes, directory: Path) -> Teams:
         _limits(top) if "limits" in top else None,
         has_end=next(filter(None, reversed(lines))) == "...",
     )
+
+
+def _refuse_bytes_in_double_quotes(text: str) -> None:
+    r"""Refuse a key such as "\xff", which YAML has turned into a character of two bytes."""
+    if not _HIGH_BYTE.search(text):
+        return
+    scalars = (token for token in yaml.scan(text) if isinstance(token, yaml.ScalarToken))
+    for name, value in pairwise(scalars):
+        written = text[value.start_mark.index : value.end_mark.index]
+        if name.value in _KEY_FIELDS and value.style == '"' and _HIGH_BYTE.search(written):
+            problem = r"in double quotes, \xNN is a character and no byte; use single quotes"
+            raise Refused(f"line {value.start_mark.line + 1}: {problem}")
 
 
 class _Fields:
@@ -110,6 +128,15 @@ class _Fields:
             raise self.refusal(field, f"{field} needs one value" if field in self else f"{field} is missing")
         return tree
 
+    def key(self, field: str) -> bytes:
+        """Return the bytes of a prefix or a single key. Refuse one that looks like a slip."""
+        text = self.text(field)
+        key = parse_key(text)
+        if slip := slip_in(text):
+            remedy = f"If the keys really look so, write {escaped(key)}"
+            raise self.refusal(field, f"the {field} {key_text(key)} {slip}. {remedy}")
+        return key
+
     def flag(self, field: str) -> bool:
         word = self.text(field).lower() if field in self else "false"
         if word not in ("true", "false"):
@@ -143,7 +170,7 @@ def _permissions(role: str, tree: Tree) -> Permissions:
         raise refusal(role, "the role root is built in, and may do everything; remove it here")
     permissions: Permissions = {}
     for item in _list(role, tree):
-        fields = _Fields(role, item, "access", "prefix", "key", "from", "to")
+        fields = _Fields(role, item, "access", *_KEY_FIELDS)
         access = next((each for each in get_args(Access) if each == fields.text("access")), None)
         if access is None:
             raise fields.refusal("access", "access must be read, write or readwrite")
@@ -154,7 +181,7 @@ def _permissions(role: str, tree: Tree) -> Permissions:
 
 def _span(fields: _Fields) -> Span:
     form = fields.one_of("prefix", "key", "from")
-    key = parse_key(fields.text(form))
+    key = parse_key(fields.text(form)) if form == "from" else fields.key(form)
     if "to" in fields and form != "from":
         raise fields.refusal("to", f"to goes with from, not with {form}")
     if form == "prefix":
@@ -199,8 +226,10 @@ def _password(place: Path | str) -> str:
     elif not (data := os.fsencode(os.environ.get(place, ""))):
         raise Refused("its variable is not set, or empty")
     password = text_of(data).rstrip("\r\n")
-    if "\n" in password or len(password.encode()) > PASSWORD_BYTES_MAX:
-        raise Refused(f"it must be one line of at most {PASSWORD_BYTES_MAX} bytes")
+    if flaw := flaw_of(password):
+        raise Refused(f"it {flaw}")
+    if len(password.encode()) > PASSWORD_BYTES_MAX:
+        raise Refused(f"it has more than {PASSWORD_BYTES_MAX} bytes")
     return password
 
 
@@ -229,7 +258,7 @@ def _limit(fields: _Fields, kind: Kind) -> Limit:
     if owner == "user" and not re.fullmatch("[0-9]{1,18}", text):
         raise fields.refusal(word, f"{word} must be a whole number")
     try:
-        key = subject.encode() if owner == "user" else parse_key(subject)
+        key = subject.encode() if owner == "user" else fields.key(owner)
         limit = Limit(kind, key, parse_size(text), fields.flag("count-only"))
         if not limit.maximum:
             raise LimitError("it must be at least 1; for no limit, leave it out")
@@ -259,13 +288,19 @@ def union(one: Access, other: Access) -> Access:
 def fields_of(span: Span) -> dict[str, str]:
     """Return the fields by which the file names a span."""
     if not span.range_end:
-        return {"key": key_text(span.key)}
+        return {"key": _written(span.key)}
     for prefix in (b"", span.key):
         if Span.of_prefix(prefix) == span:
-            return {"prefix": key_text(prefix)}
+            return {"prefix": _written(prefix)}
     return {"from": key_text(span.key)} | (
         {} if span.range_end == NO_END else {"to": key_text(span.range_end)}
     )
+
+
+def _written(key: bytes) -> str:
+    """Return a prefix or a single key as a file must have it."""
+    text = key_text(key)
+    return escaped(key) if slip_in(text) else text
 
 
 def amount(limit: Limit) -> int | str:
@@ -285,14 +320,29 @@ def printed(accounts: Accounts, limits: Iterable[Limit]) -> str:
     users = {user: {"roles": list(its)} for user, its in accounts.users.items()}
     head = {"authentication": True} if accounts.auth_enabled else {}
     document = {**head, "roles": roles, "users": users, "limits": list(_limit_entries(limits))}
-    return yaml.safe_dump(
-        document, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120, explicit_end=True
+    text = yaml.dump(
+        document,
+        Dumper=_Dumper,
+        sort_keys=False,
+        default_flow_style=None,
+        allow_unicode=True,
+        width=120,
+        explicit_end=True,
     )
+    # PyYAML leaves some unprintable characters raw, such as those that reverse the direction of text.
+    return "".join(rune if rune.isprintable() or rune == "\n" else f"\\U{ord(rune):08x}" for rune in text)
+
+
+class _Dumper(yaml.SafeDumper):
+    """Puts a name with unprintable characters in double quotes, where they can be escaped."""
+
+    def represent_scalar(self, tag: str, value: str, style: str | None = None) -> yaml.ScalarNode:
+        return super().represent_scalar(tag, value, style if value.isprintable() else '"')
 
 
 def _limit_entries(limits: Iterable[Limit]) -> Iterator[dict[str, object]]:
     for limit in sorted(limits, key=lambda limit: (_owner(limit.kind), limit.subject)):
         owner = _owner(limit.kind)
-        subject = limit.subject.decode() if owner == "user" else key_text(limit.subject)
+        subject = limit.subject.decode() if owner == "user" else _written(limit.subject)
         counts = {"count-only": True} if limit.count_only else {}
         yield {owner: subject, limit.kind.value: amount(limit), **counts}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+from pyetcd.base.gotext import quote
 from pyetcd.cli.etcdctl.formats import rows
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit, emit_bytes
 from pyetcd.proto import lite
@@ -129,24 +130,28 @@ class SimplePrinter(Printer):
         emit(f"{name}\n")
 
     def user_get(self, name: str, answer: Message) -> None:
-        emit(f"User: {name}\nRoles:" + "".join(f" {role}" for role in answer.texts("roles")) + "\n")
+        emit(
+            f"User: {_name_shown(name)}\nRoles:"
+            + "".join(f" {_name_shown(role)}" for role in answer.texts("roles"))
+            + "\n"
+        )
 
     def user_list(self, answer: Message) -> None:
-        emit("".join(f"{user}\n" for user in answer.texts("users")))
+        emit("".join(f"{_name_shown(user)}\n" for user in answer.texts("users")))
 
     def role_get(self, name: str, answer: Message) -> None:
         permissions = answer.children("perm")
-        emit(f"Role {name}\n")
+        emit(f"Role {_name_shown(name)}\n")
         for title, kinds in (("KV Read:", READS), ("KV Write:", WRITES)):
             emit(f"{title}\n")
             if name == ROOT and not permissions:
                 emit("\t[, <open ended>\n")
             for permission in permissions:
                 if lite.enum_name(PERMISSION, permission.number("permType")) in kinds:
-                    emit_bytes(_span_shown(permission.data("key"), permission.data("range_end")))
+                    emit(_span_shown(permission.data("key"), permission.data("range_end")))
 
     def role_list(self, answer: Message) -> None:
-        emit("".join(f"{role}\n" for role in answer.texts("roles")))
+        emit("".join(f"{_name_shown(role)}\n" for role in answer.texts("roles")))
 
     def alarms(self, answer: Message) -> None:
         for alarm in answer.children("alarms"):
@@ -183,11 +188,17 @@ def _emit_lines(lines: list[bytes]) -> None:
     emit_bytes(b"\n".join([*lines, b""]))
 
 
-def _span_shown(key: bytes, end: bytes) -> bytes:
-    """Format a permission's key range as one line."""
+def _name_shown(name: str) -> str:
+    """Return a name as it is, or in quotes if it could forge a line or steer the terminal."""
+    return name if name.isprintable() else quote(name)
+
+
+def _span_shown(key: bytes, end: bytes) -> str:
+    """Format a permission's key range as one line. The smallest key stays raw, as scripts know it."""
+    first, last = (
+        "\0" if each == b"\0" else _name_shown(each.decode("utf-8", "surrogateescape")) for each in (key, end)
+    )
     if not end:
-        return b"\t" + key + b"\n"
-    shown = b"\t[" + key + (b", <open ended>" if end == b"\0" else b", " + end + b")")
-    if key and prefix_end(key) == end:
-        shown += b" (prefix " + key + b")"
-    return shown + b"\n"
+        return f"\t{first}\n"
+    shown = f"\t[{first}, <open ended>" if end == b"\0" else f"\t[{first}, {last})"
+    return f"{shown} (prefix {first})\n" if key and prefix_end(key) == end else f"{shown}\n"

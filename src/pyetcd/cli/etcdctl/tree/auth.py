@@ -141,7 +141,8 @@ def role_command() -> Command:
                 takes=Arguments(
                     3,
                     4,
-                    "role grant command requires role name, permission type, and key [endkey] as its argument",
+                    "role grant command requires role name, permission type, and key [endkey]"
+                    " as its argument",
                 ),
                 flags=spans(),
             ),
