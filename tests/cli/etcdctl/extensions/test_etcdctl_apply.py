@@ -8,16 +8,21 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from pyetcd.cli.etcdctl.extensions import apply as command
 from pyetcd.cli.etcdctl.extensions import team_file
 from pyetcd.cli.etcdctl.extensions.team_plan import plan
+from pyetcd.cli.exits import Exit
 from pyetcd.client.blocking.admin import Auth
 from pyetcd.client.blocking.client import Client, connect
 from pyetcd.client.errors import AuthenticationFailed, EtcdError
-from pyetcd.explore import Refused, accounts
+from pyetcd.explore import Accounts, Refused, accounts
+from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.go_programs import go_program
 from tests.interop.servers import Etcd, RealEtcd
@@ -139,7 +144,7 @@ def test_prune_leaves_a_section_that_the_file_lacks(client: Client) -> None:
 
 
 def test_the_printed_file_changes_nothing(client: Client, server: Etcd) -> None:
-    names = ["no", "007", "null", "<<", "1e3", "a: b", "é #"]
+    names = ["no", "007", "null", "<<", "1e3", "a: b", "é #", "a\x9b\u202eb"]
     for name in names:
         client.auth.add_role(name)
         client.auth.add_user(name, None)
@@ -147,9 +152,12 @@ def test_the_printed_file_changes_nothing(client: Client, server: Etcd) -> None:
     for key, end in ((b"\xff\\x00\n", None), (b"~", b"\0"), (b"\0", b"\0"), (b" a", b"no"), (b"\xff", b"\0")):
         client.auth.grant_permission("no", "write", key, end=end)
     client.put(b".pyetcd/limits/live-bytes/\xff/", '{"max": 1536, "count_only": true}')
+    client.auth.grant_permission("no", "read", "/a/*, ", prefix=True)
+    client.put(b".pyetcd/limits/live-bytes//${A}/", '{"max": 1}')
     client.put(b".pyetcd/limits/requests-per-second/left", '{"max": 1000}')
     ctl = Etcdctl(server.client_url, PATIENT)
     printed = ctl("apply", "--print")
+    assert printed.text.replace("\n", "").isprintable()
     *notes, result = ctl("apply", "-", "--prune", stdin=printed.out).text.splitlines()
     assert result == "Nothing to change."
     assert ["enforce none" in note for note in notes] == [True] * isinstance(server, RealEtcd)
@@ -184,6 +192,14 @@ MISTAKES = {
     "users:\n  a:\n    roles: b": "line 3: roles must hold a list",
     "users:\n  a:\n    roles: [b]": "line 3: the role 'b' is not among the roles",
     "limits:\n  - {prefix: a, live-bytes: 10m}": "line 2: live-bytes: not a size",
+    "limits:\n  - {prefix: a, live-bytes: 1.000}": "line 2: live-bytes: not a size",
+    "limits:\n  - {prefix: /a/*, live-bytes: 1}": "line 2: the prefix /a/* has a *",
+    "limits:\n  - {prefix: '/b/, /e/', live-bytes: 1}": "line 2: the prefix /b/, /e/ looks like several",
+    "limits:\n  - {prefix: /f/\xa0, live-bytes: 1}": r"line 2: the prefix /f/\xc2\xa0 has an invisible",
+    'limits:\n  - {prefix: "/d/\\xff", live-bytes: 1}': "line 2: in double quotes",
+    "roles:\n  a:\n    - {access: read, prefix: '/${A}/'}": "line 3: the prefix /${A}/ has a variable",
+    "roles:\n  a:\n    - {access: read, key: \u201ck\u201d}": "line 3: the key \u201ck\u201d has a stray",
+    "authentication: true\nusers: {root: {no-password: true}}": "line 1: to turn authentication on",
     "limits:\n  - {prefix: a, live-bytes: 0}": "line 2: live-bytes: it must be at least 1",
     "limits:\n  - {user: a, live-bytes: 1}": "line 2: live-bytes is a limit of a prefix",
     "limits:\n  - {user: a, requests-per-second: 1}": "line 2: the user 'a' is not among the users",
@@ -201,11 +217,75 @@ def test_a_mistake_is_refused_with_its_line(client: Client) -> None:
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_files_are_read_as_editors_save_them(tmp_path: Path, encoding: str) -> None:
-    (tmp_path / "p").write_bytes(" pä#ss\r\n".encode(encoding))
+    (tmp_path / "p").write_bytes("pä #ss\r\n".encode(encoding))
     text = "users:\r\n  no: &same {roles: [007], password-file: p}\r\n  b: *same\r\n... # end\r\n"
     teams = team_file.read(text.encode(encoding), tmp_path)
-    assert teams.users == dict.fromkeys(("no", "b"), team_file.User(["007"], " pä#ss", False))
+    assert teams.users == dict.fromkeys(("no", "b"), team_file.User(["007"], "pä #ss", False))
     assert teams.has_end
+
+
+def test_a_password_that_no_prompt_can_take_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "p").write_bytes(b"secret \r\n")
+    with pytest.raises(Refused, match="line 1: the password of a: it begins or ends with a blank"):
+        team_file.read(b"users: {a: {password-file: p}}", tmp_path)
+
+
+def carry_out(client: Client, text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Apply a file in this process, with the checks of the command."""
+    monkeypatch.setattr(command, "Interrupts", lambda: SimpleNamespace(came=False))
+    teams = team_file.read(text.encode(), Path())
+    command._carry_out(client, teams, plan(client, teams, accounts(client), "", prune=True), True)
+
+
+def test_rights_are_taken_away_while_the_database_is_full(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(client, "roles: {a: [{access: readwrite, prefix: /a/}]}")
+    member = client.maintenance.status().member_id
+    for action in AlarmRequest.ACTIVATE, AlarmRequest.DEACTIVATE:
+        alarm = AlarmRequest(action=action, memberID=member, alarm=NOSPACE)
+        client.call("/etcdserverpb.Maintenance/Alarm", alarm.SerializeToString())
+        if action == AlarmRequest.ACTIVATE:
+            text = "roles: {a: [{access: read, prefix: /a/}]}\nlimits: [{prefix: /a/, live-bytes: 1kB}]"
+            with pytest.raises(Exit, match='all is done but "limit live-bytes of /a/ to 1kB"'):
+                carry_out(client, text, monkeypatch)
+    assert [each.access for each in client.auth.permissions("a")] == ["read"]
+
+
+def test_the_result_is_checked_after_authentication_is_on(
+    client: Client, server: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    enable = Auth.enable
+
+    def beside_another_run(auth: Auth) -> None:
+        auth.delete_user("u")
+        enable(auth)
+
+    monkeypatch.setattr(Auth, "enable", beside_another_run)
+    granted, grant = [], Auth.grant_role
+    monkeypatch.setattr(Auth, "grant_role", lambda auth, *names: granted.append(names) or grant(auth, *names))
+    monkeypatch.setenv("OF_ROOT", "pw")
+    text = (
+        "authentication: true\nusers: {root: {roles: [root], password-env: OF_ROOT}, u: {no-password: true}}"
+    )
+    try:
+        with pytest.raises(Exit, match="it remains to add the user u"):
+            carry_out(client, text, monkeypatch)
+    finally:
+        with connect(server.client_url, user="root", password="pw", timeout=60) as root:
+            root.auth.disable()
+            root.auth.delete_user("root")
+    assert granted == [("root", "root")], "each member warns of a second grant"
+
+
+def test_root_needs_no_password_if_the_run_shows_its_certificate(tmp_path: Path) -> None:
+    config = SimpleNamespace(user="", token="")
+    client = Mock(config=config, endpoints=["https://one:2379"])
+    teams = team_file.read(b"authentication: true\nusers: {root: {no-password: true}}", tmp_path)
+    planned = plan(client, teams, Accounts(False, {}, {}), "root", prune=False)
+    assert planned.last[-1].text == "turn authentication on"
+    with pytest.raises(Refused, match="run this with root's certificate"):
+        plan(client, teams, Accounts(False, {}, {}), "team", prune=False)
 
 
 def test_of_two_runs_at_once_one_finishes(client: Client, server: Etcd, tmp_path: Path) -> None:

@@ -6,6 +6,8 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, redirect_stdout
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from pyetcd.base.gotext import os_error
@@ -13,16 +15,19 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import team_file
 from pyetcd.cli.etcdctl.extensions.exploring import connected
 from pyetcd.cli.etcdctl.extensions.team_file import Teams
-from pyetcd.cli.etcdctl.extensions.team_plan import Differences, Plan, Step, plan
+from pyetcd.cli.etcdctl.extensions.team_plan import Plan, Step, first_difference, plan
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.interrupts import Interrupts
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, INVALID_INPUT, Exit
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.errors import EtcdError
+from pyetcd.client.errors import EtcdError, NoSpace
 from pyetcd.explore import Refused, accounts, key_text, rights
+from pyetcd.explore.access import ROOT
 from pyetcd.explore.observing.observer import Observer
 from pyetcd.proto import limits
+
+CHECK = "check the result"
 
 
 def apply(call: Invocation) -> None:
@@ -105,22 +110,53 @@ def _show(planned: Plan, not_enforcing: list[str]) -> None:
 
 
 def _carry_out(client: Client, teams: Teams, planned: Plan, prune: bool) -> None:
-    """Run the steps, and stop at the first that fails. A signal takes effect between two of them."""
+    """Run the steps, and check the result. A signal takes effect between two steps.
 
-    def confirm() -> None:
-        left = Differences(client, teams, accounts(client))
-        if step := next(left.grants(), None) or (next(left.removals(), None) if prune else None):
+    A failure stops the run, unless a full database refuses a limit, since rights must still be taken away.
+    """
+    interrupts = Interrupts()
+    unstored: list[str] = []
+
+    def run(steps: list[Step]) -> None:
+        for step in steps:
+            try:
+                if interrupts.came:
+                    raise Refused("interrupted")
+                step.run()
+            except NoSpace:
+                unstored.append(f'"{step.text}"')
+            except (EtcdError, Refused) as error:
+                raise Exit(ERROR, f'{error}\nStopped at "{step.text}". Run it again to finish.') from None
+
+    def check(reader: Client) -> None:
+        due = replace(teams, limits=None) if unstored else teams
+        if step := first_difference(reader, due, accounts(reader), prune=prune):
             raise Refused(f"someone else is changing the cluster; it remains to {step.text}")
 
-    confirmation = [Step("check the result", confirm)] if planned.steps else []
-    interrupts = Interrupts()
-    for step in planned.steps + confirmation + planned.last:
+    def check_as_root() -> None:
+        password = (teams.users or {})[ROOT].password
+        if password is not None:
+            with client.at(client.endpoints, user=ROOT, password=password) as root:
+                check(root)
+            return
         try:
-            if interrupts.came:
-                raise Refused("interrupted")
-            step.run()
-        except (EtcdError, Refused) as error:
-            raise Exit(ERROR, f'{error}\nStopped at "{step.text}". Run it again to finish.') from None
+            check(client)
+        except EtcdError as error:
+            raise Refused(
+                f"{error}; root's certificate counts only with the members' --client-cert-auth"
+            ) from None
+
+    if planned.steps:
+        run([*planned.steps, Step(CHECK, partial(check, client))])
+    run(planned.last)
+    if planned.enables:
+        run([Step(CHECK, check_as_root)])
+    if unstored:
+        raise Exit(
+            ERROR,
+            f"the database is full, so all is done but {', '.join(unstored)}.\n"
+            "Free space, disarm the alarm, and run it again to finish.",
+        )
 
 
 def _changes(count: int) -> str:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 from pyetcd.cli.etcdctl.extensions.team_file import Teams, User, amount, fields_of, permissions_of, union
@@ -36,17 +37,21 @@ class Step(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """`kept` are the removals that lack `--prune`. `skips_passwords` says that nobody can log in yet."""
+    """`kept` are the removals that lack `--prune`. `skips_passwords` says that nobody can log in yet.
+
+    With `enables`, the `last` steps turn authentication on.
+    """
 
     steps: list[Step]
     last: list[Step]
     kept: list[Step]
     skips_passwords: bool
+    enables: bool
 
 
 def plan(client: Client, teams: Teams, accounts: Accounts, caller: str, *, prune: bool) -> Plan:
     """Compare a file with the cluster, which has these `accounts`. Raise Refused if it cannot be applied."""
-    stored = {} if teams.limits is None else {kv.key: kv.value for kv in client.scan(RESERVED)}
+    stored = _stored_limits(client, teams)
     _check_names(teams, accounts, stored, prune)
     if prune:
         _check_caller(teams, accounts, caller)
@@ -59,14 +64,29 @@ def plan(client: Client, teams: Teams, accounts: Accounts, caller: str, *, prune
         passwords = dict(_password_steps(client, logins))
         last = [passwords.pop(caller)] if caller in passwords else []
     elif teams.authentication:
-        last = _enabling(client, teams, teams.authentication, logins)
+        _check_way_in(client, teams, teams.authentication, caller)
+        last = _enabling(client, logins)
     skips_passwords = bool(logins) and not accounts.auth_enabled and not teams.authentication
+    enables = bool(teams.authentication) and not accounts.auth_enabled
     # The limits go first, because a signed token writes no key after a change of users or roles.
     steps, lifted = _limit_steps(client, teams, stored)
     grants, removals = [*differences.grants(), *passwords.values()], list(differences.removals())
     if prune:
-        return Plan(steps + lifted + grants + removals, last, [], skips_passwords)
-    return Plan(steps + grants, last, lifted + removals, skips_passwords)
+        return Plan(steps + lifted + grants + removals, last, [], skips_passwords, enables)
+    return Plan(steps + grants, last, lifted + removals, skips_passwords, enables)
+
+
+def first_difference(client: Client, teams: Teams, accounts: Accounts, *, prune: bool) -> Step | None:
+    """Return a step that the cluster still needs. Passwords are not compared."""
+    differences = Differences(client, teams, accounts)
+    steps, lifted = _limit_steps(client, teams, _stored_limits(client, teams))
+    return next(
+        chain(steps, differences.grants(), chain(lifted, differences.removals()) if prune else ()), None
+    )
+
+
+def _stored_limits(client: Client, teams: Teams) -> dict[bytes, bytes]:
+    return {} if teams.limits is None else {kv.key: kv.value for kv in client.scan(RESERVED)}
 
 
 def _check_names(teams: Teams, accounts: Accounts, stored: dict[bytes, bytes], prune: bool) -> None:
@@ -99,6 +119,19 @@ def _check_caller(teams: Teams, accounts: Accounts, caller: str) -> None:
             )
 
 
+def _check_way_in(client: Client, teams: Teams, field: str, caller: str) -> None:
+    """Refuse to turn authentication on unless root has a password, or the run shows root's certificate."""
+    root, config = (teams.users or {}).get(ROOT), client.config
+    is_certified = caller == ROOT and not config.user and not config.token
+    is_plain = any(endpoint.startswith("http://") for endpoint in client.endpoints)
+    if root is None or not (root.password or (is_certified and not is_plain)):
+        raise refusal(
+            field,
+            "to turn authentication on, give the user root a password-file or password-env,"
+            " or `no-password: true` and run this with root's certificate",
+        )
+
+
 def _password_steps(client: Client, users: dict[str, User]) -> Iterator[tuple[str, Step]]:
     """Log in as each user, the only way to compare a password. Raise Refused if no call can make it match."""
     for name, user in users.items():
@@ -118,25 +151,24 @@ def _password_steps(client: Client, users: dict[str, User]) -> Iterator[tuple[st
             yield name, Step(f"set the password of {_shown(name)}", change)
 
 
-def _enabling(client: Client, teams: Teams, field: str, existing: dict[str, User]) -> list[Step]:
+def _enabling(client: Client, existing: dict[str, User]) -> list[Step]:
     """Return the steps that turn authentication on, such that users log in exactly as the file says.
 
     Whether a user has a password is fixed when it is added, and only a login tells. So the `existing` users
     are added anew, which takes no right while authentication is off.
     """
-    auth, root = client.auth, (teams.users or {}).get(ROOT)
-    if root is None or root.password is None:
-        raise refusal(field, "to turn authentication on, give the user root a password-file or password-env")
+    auth = client.auth
 
     def add_anew(name: str) -> None:
-        roles = auth.roles_of(name)
+        roles = {*auth.roles_of(name), *existing[name].roles}  # another run may be adding it anew too
         auth.delete_user(name)
         auth.add_user(name, existing[name].password)
-        for role in roles:
+        for role in sorted(roles):
             auth.grant_role(name, role)
 
     def enable() -> None:
-        auth.grant_role(ROOT, ROOT)
+        if ROOT not in auth.roles_of(ROOT):  # each member would warn of a second grant
+            auth.grant_role(ROOT, ROOT)
         auth.enable()
 
     steps = [Step(f"add the user {_shown(name)} anew", partial(add_anew, name)) for name in existing]
