@@ -12,6 +12,7 @@ from queue import Queue
 import grpc
 import pytest
 
+import pyetcd
 from pyetcd.proto.rpc_pb2 import (
     AuthenticateRequest,
     AuthenticateResponse,
@@ -138,6 +139,21 @@ def test_from_a_revision_on_only_changes_are_mirrored(mirrors: Mirrors) -> None:
         assert keys_of(mirrors.destination.take(1)) == ["x/a/0"]
         mirrors.ctl("put", "c", "1")
         assert keys_of(mirrors.destination.take(1)) == ["x/c"]
+
+
+def test_a_resumed_mirror_writes_the_same_keys_and_no_lock(ctl: Etcdctl, destination: Destination) -> None:
+    with pyetcd.connect(ctl.endpoint) as client:
+        lease = client.leases.grant(600)
+        revision = client.put("a/first", "").revision
+        client.put(f"a/jobs/{lease:x}", "", lease=lease)
+        client.put("a/service", "", lease=lease)
+        for flags in [], [f"--rev={revision}"]:
+            with ctl.open("make-mirror", destination.endpoint, "--prefix=a/", *flags) as mirror:
+                try:
+                    assert keys_of(destination.take(2)) == ["a/first", "a/service"]
+                finally:
+                    mirror.kill()
+                assert b'left out the lock or election "a/jobs"' in mirror.communicate()[1]
 
 
 def test_the_destination_has_credentials_of_its_own(mirrors: Mirrors) -> None:

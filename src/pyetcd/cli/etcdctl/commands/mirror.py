@@ -3,13 +3,18 @@
 The keys are read in pages at one revision and are put one by one. A watch then delivers the later changes.
 The changes of one revision reach the destination in one transaction, up to `--max-txn-ops`. A broken watch
 resumes where it stopped. A write with an unknown outcome is not retried and ends the mirror.
+
+Leases are not mirrored. So the keys of locks and elections are left out, because they would never end.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
+from functools import lru_cache
 from threading import Event, Thread
 
+from pyetcd.base.gotext import quote
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection import line
 from pyetcd.cli.etcdctl.connection.balancer import CallError
@@ -27,6 +32,7 @@ from pyetcd.proto.lite import KeyValue, Message
 PUT = "/etcdserverpb.KV/Put"
 PAGE = 1000
 TELL_SECONDS = 30.0
+NAMED_LOCKS_MAX = 10_000
 NOTHING = b"\0"  # the smallest key, or an open range end
 BOTH = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
 
@@ -67,6 +73,21 @@ def _tell(mirror: Mirror, done: Event) -> None:
         flush()
 
 
+def _left_out(kv: KeyValue) -> bool:
+    """Return whether a key holds or waits for a lock or an election, and if so, name that lock."""
+    name, _, last = kv.key.rpartition(b"/")
+    is_lock = kv.lease != 0 and last == b"%x" % kv.lease
+    if is_lock:
+        _name_lock(name)
+    return is_lock
+
+
+@lru_cache(NAMED_LOCKS_MAX)  # a busy lock is named once
+def _name_lock(name: bytes) -> None:
+    why = "without its lease, it would never be released"
+    print(f"Warning: left out the lock or election {quote(name)}: {why}.", file=sys.stderr, flush=True)
+
+
 class Mirror:
     """Copies from one cluster to another. `total` counts the keys put and deleted at the destination."""
 
@@ -77,17 +98,17 @@ class Mirror:
         self._prefix = raw(call.text("prefix"))
         self._ops_max = call.number("max-txn-ops")
         self._revision = max(call.number("rev") - 1, 0)
-        self._replaced_by = raw(call.text("dest-prefix"))
-        if not (self._revision or self._replaced_by or call.on("no-dest-prefix")):
-            # With --rev, etcdctl drops the prefix at the destination. We do the same.
-            self._replaced_by = self._prefix
+        self._replaced_by = (
+            b"" if call.on("no-dest-prefix") else raw(call.text("dest-prefix")) or self._prefix
+        )
 
     def run(self) -> None:
         """Mirror until the watch ends. Raise CallError if a call fails or the history is compacted."""
         if not self._revision:
             self._revision = self._present_revision()
             for kv in self._keys():
-                self._put(kv)
+                if not _left_out(kv):
+                    self._put(kv)
         self._follow()
 
     def _present_revision(self) -> int:
@@ -135,6 +156,8 @@ class Mirror:
         operations: list[Message] = []
         last = 0
         for event in events:
+            if _left_out(event.kv):
+                continue
             revision = event.kv.mod_revision
             if 0 < last < revision or len(operations) == self._ops_max:
                 self._commit(operations)
