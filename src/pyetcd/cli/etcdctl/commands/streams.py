@@ -12,7 +12,10 @@ from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.net.dialing import NOT_CONNECTED, Deadline
 from pyetcd.proto import lite
+from pyetcd.proto.errors import RATE_EXCEEDED
 from pyetcd.proto.retries import DEADLINE_EXCEEDED, TOO_LATE, TURNED_AWAY, UNAVAILABLE
+
+RATE_PAUSE_SECONDS = 1.0  # the lowest rate is one request a second
 
 
 def receive_all(
@@ -24,6 +27,14 @@ def receive_all(
             yield lite.decode(answer_type, message)
     except CallError as error:
         raise Exit(ERROR, str(error)) from None
+
+
+def waited_out(failure: CallError, deadline: Deadline) -> bool:
+    """Pause if a call has exceeded a limit on the rate of requests. Return whether to repeat it."""
+    if not failure.message.startswith(RATE_EXCEEDED):
+        return False
+    deadline.sleep(RATE_PAUSE_SECONDS)
+    return not deadline.passed()
 
 
 def messages(
@@ -53,6 +64,8 @@ def messages(
             failure = error
         if failure.code == DEADLINE_EXCEEDED and deadline.passed():
             raise CallError(DEADLINE_EXCEEDED, TOO_LATE)
+        if not received and waited_out(failure, deadline):
+            continue
         unreached = failure.code == UNAVAILABLE and failure.message.startswith(NOT_CONNECTED)
         is_leaderless = refusals_left > 0 and failure.message == NO_LEADER
         if received or not (unreached or is_leaderless or failure.message == TURNED_AWAY):
