@@ -278,5 +278,24 @@ def test_the_keys_of_consul_s_sessions_are_skipped() -> None:
     assert (imported.items, imported.warnings[0][:12]) == ({b"a": b""}, "skipped lock")
 
 
+def test_consul_s_export_is_said_to_lack_sessions() -> None:
+    imported = parse_import(b'[{"key":"leader","flags":0,"value":"YQ=="}]')
+    assert not imported.has_leases
+    assert ["does not tell which keys belong to a session" in each for each in imported.warnings] == [True]
+
+
+def test_consul_s_namespaces_are_not_merged() -> None:
+    record = b'{"key":"%b","flags":0,"value":"","namespace":"%b"}'
+    export = b"[%b,\n%b]" % (record % (b"a", b"x"), record % (b"b", b"y"))
+    with pytest.raises(Refused, match="line 2: record 2 is from another of Consul's namespaces"):
+        parse_import(export)
+    assert len(parse_import(export.replace(b'"y"', b'"x"')).items) == 2
+
+
+def test_deeply_nested_wrappers_are_refused() -> None:
+    with pytest.raises(Refused, match="nested more than"):
+        parse_import(b'{"result":' * 9000 + b"1" + b"}" * 9000)
+
+
 def test_an_export_may_be_named_like_java_properties() -> None:
     assert parse_import(GOOD, name="app.properties").items == {b"/a": b"1", b"/b": b"2"}

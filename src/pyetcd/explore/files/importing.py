@@ -130,13 +130,15 @@ def stream_import(
 def _parse(text: str, format: str, separator: bytes, choices: _Choices, *, with_lines: bool) -> Imported:
     warnings: list[str] = []
     has_leases = False
+    entries: Iterable[Entry]
     if format == "env":
         entries = (Entry(key, utf8(key), utf8(value)) for key, value in env_files.parse(text, warnings))
     else:
         trees = _documents(text, guess_format(text) if format == "etcd" else format, with_lines)
         if format != "etcd" and trees and all(map(consul_files.is_export, trees)):
-            has_leases = True
-            entries = (entry for tree in trees for entry in consul_files.entries(tree))
+            has_leases = consul_files.tells_sessions(trees)
+            warnings += [] if has_leases else [consul_files.NO_SESSIONS]
+            entries = consul_files.entries(trees)
         elif any(map(etcd_files.is_export, mappings := _mappings(trees))) or format == "etcd":
             format, has_leases = "etcd", True
             entries = (entry for tree in mappings for entry in etcd_files.parsed_entries(tree, warnings))

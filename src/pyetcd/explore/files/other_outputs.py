@@ -60,9 +60,9 @@ def _fields(tree: Tree) -> dict[str, Tree]:
 
 
 def _name_of(fields: dict[str, Tree]) -> str:
+    while len(fields) == 1 and fields.keys() <= _WRAPPERS:
+        fields = _fields(*fields.values())
     names = fields.keys()
-    if len(names) == 1 and names <= _WRAPPERS:
-        return _name_of(_fields(*fields.values()))
     if _is_header(_fields(fields.get("header"))) or names >= _HEADER - {"revision"}:
         return next((name for field, name in _RESPONSES.items() if field in names), "a response of etcd")
     if "action" in names and names <= {"action", "node", "prevnode"} and _is_v2_node(fields.get("node")):
