@@ -197,7 +197,7 @@ def test_a_name_that_no_listing_can_pass_is_named_and_stops_no_known_timeline(
     bucket: GoogleServer, objects: Objects, names: list[str], shown: str
 ) -> None:
     made = live(Made(objects), 1)
-    [tip], _ = find_tips(objects, made.timeline.cluster_id)
+    [tip], _ = find_tips(Objects(objects.store), made.timeline.cluster_id)  # which writes no index
     bucket.objects |= {f"etcd/{name}": b"foreign" for name in names}
     with pytest.raises(ArchiveError, match=re.escape(f'"etcd/{shown}" cannot be listed')):
         read_catalogs(objects)
@@ -217,6 +217,32 @@ def test_a_named_timeline_is_restored_beside_a_name_that_cannot_be_listed(
     restore = "etcdutl", "snapshot", "restore", location, "--to-revision=2", "--data-dir", tmp_path / "data"
     assert 'nightly\\t.db" cannot be listed; remove or rename' in tool(*restore, code=1)
     tool(*restore, "--timeline", made.name, "--bump-revision=5000000000")
+
+
+@pytest.mark.parametrize("is_there_first", [False, True])
+def test_the_index_leads_past_a_name_that_no_listing_can_pass(
+    bucket: GoogleServer, objects: Objects, monkeypatch: pytest.MonkeyPatch, is_there_first: bool
+) -> None:
+    monkeypatch.setattr("pyetcd.server.archive.tips.SERIALS_SOUGHT", 4)
+    older = Made(objects, serial=3)
+    if not is_there_first:
+        find_tips(objects, 1)
+    bucket.objects["etcd/nightly\t.db"] = b"foreign"
+    [tip], unused = find_tips(objects, 1)
+    newer = Made(objects, serial=4)
+    assert (tip.timeline.name, unused.name) == (older.name, newer.name)
+    assert [catalog.timeline.name for catalog in read_catalogs(objects)] == [older.name, newer.name]
+
+
+def test_an_archive_begins_beside_a_name_that_no_listing_can_pass(
+    bucket: GoogleServer, objects: Objects, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyetcd.server.archive.tips.SERIALS_SOUGHT", 4)
+    bucket.objects["etcd/nightly\t.db"] = b"foreign"
+    tips, unused = find_tips(objects, 1)
+    check_key(objects)
+    assert (tips, unused.name) == ([], Made(objects).name)
+    assert len(read_catalogs(objects)) == 1
 
 
 def test_a_denied_object_is_missing_only_if_no_listing_has_it(bucket: GoogleServer, objects: Objects) -> None:

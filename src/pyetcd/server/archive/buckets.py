@@ -32,7 +32,15 @@ from pyetcd.server.archive.bucket_errors import (
     status_of,
 )
 from pyetcd.server.archive.clouds import CLOUDS, Access
-from pyetcd.server.archive.errors import ArchiveError, Cold, Missing, Protected, Taken, Unavailable
+from pyetcd.server.archive.errors import (
+    ArchiveError,
+    Cold,
+    Missing,
+    Protected,
+    Taken,
+    Unavailable,
+    Unlistable,
+)
 from pyetcd.server.archive.variables import changed_variables, file_versions, trimmed_variables
 
 FIRST_TIMEOUT: Final = timedelta(seconds=10)  # of silence; the request then gets another connection
@@ -127,6 +135,8 @@ class Bucket:
                 kind = Cold
             elif verb == "remove" and is_protected(error):
                 kind = Protected
+            elif is_bad_name(error):
+                kind = Unlistable
             cause = cause_of(error, self._cloud.authority_variable) + self._why_outdated
             raise kind(f"cannot {verb} {self._location}/{name}{self._server}: {cause}") from None
 

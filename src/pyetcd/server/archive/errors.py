@@ -25,6 +25,10 @@ class Unreadable(ArchiveError):
     """A sound object needs another key, or a later release."""
 
 
+class Unlistable(ArchiveError):
+    """The library for buckets has rejected a listing, because of a foreign name in it."""
+
+
 class Taken(ArchiveError):
     """An object was not written, because its name exists."""
 

@@ -20,7 +20,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from pyetcd.server.archive.batches import AppliedEntries, Moment
-from pyetcd.server.archive.errors import Missing, Unreadable
+from pyetcd.server.archive.errors import Missing, Unlistable, Unreadable
 from pyetcd.server.archive.logins import has_grants, without_logins
 from pyetcd.server.archive.objects import Objects
 from pyetcd.store.cluster.incarnation import UNKNOWN, Incarnation
@@ -28,6 +28,7 @@ from pyetcd.store.cluster.incarnation import UNKNOWN, Incarnation
 PART_BYTES: Final = 4 << 20  # of the database, before compression
 HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
 TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
+INDEX: Final = "timelines"  # a bucket's folder with an empty object for each timeline
 
 _OBJECT_NAME: Final = re.compile(
     r"/(log/\d{12}\.segment|bases/\d{12}-[0-9a-f]+-\d+\.(base|\d+\.part))(\.[0-9a-f]+\.tmp)?", re.ASCII
@@ -195,8 +196,31 @@ class Timeline:
 
 
 def timelines(objects: Objects) -> list[Timeline]:
+    """Return all timelines. If a foreign name keeps a bucket from listing them, go by its index."""
+    try:
+        return listed_timelines(objects)
+    except Unlistable:
+        if not (indexed := indexed_names(objects)):
+            raise
+        return existing(objects, indexed)
+
+
+def listed_timelines(objects: Objects) -> list[Timeline]:
+    """Return the timelines that the top level lists. Raises Unlistable."""
     names = sorted(filter(TIMELINE_NAME.fullmatch, objects.store.folders()))
     return [Timeline(objects, name) for name in names]
+
+
+def indexed_names(objects: Objects) -> set[str]:
+    """Return the names in a bucket's index. Some have expired, and some were never started."""
+    names = (name.removeprefix(f"{INDEX}/") for name in objects.store.sizes(INDEX))
+    return set(filter(TIMELINE_NAME.fullmatch, names))
+
+
+def existing(objects: Objects, names: Iterable[str]) -> list[Timeline]:
+    """Return the timelines with these names that have any object."""
+    named = (Timeline(objects, name) for name in sorted(names))
+    return [timeline for timeline in named if timeline.base_sizes() or timeline.log_sizes()]
 
 
 def timeline_name(cluster_id: int, serial: int) -> str:

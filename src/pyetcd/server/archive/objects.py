@@ -68,11 +68,10 @@ def open_objects(
     With `waits`, which is for tools, each call to a bucket outlasts passing trouble and reports it.
     """
     store = open_store(location, may_create=may_create)
-    if waits and "://" in location:
+    is_bucket = "://" in location
+    if waits and is_bucket:
         store = PatientStore(store)
-    if key_file:
-        return Objects(store, read_key(key_file))
-    return Objects(store)
+    return Objects(store, read_key(key_file) if key_file else b"", is_bucket=is_bucket)
 
 
 def _checksum(*pieces: bytes) -> bytes:
@@ -88,8 +87,9 @@ class Objects:
     Reads raise Damaged for damage, and Unreadable for a wrong key or an unknown version.
     """
 
-    def __init__(self, store: ObjectStore, key: bytes = b"") -> None:
+    def __init__(self, store: ObjectStore, key: bytes = b"", *, is_bucket: bool = False) -> None:
         self.store = store
+        self.is_bucket = is_bucket
         self._key = key
         self._key_id = hmac.digest(key, b"id", "sha256")[:8] if key else _NO_KEY
 

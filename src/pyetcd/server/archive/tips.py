@@ -6,11 +6,22 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from pyetcd.server.archive.errors import Cold, Damaged, Missing, Unusable
-from pyetcd.server.archive.layout import SegmentHeader, Timeline, segment_numbers, timeline_name, timelines
+from pyetcd.server.archive.errors import Cold, Damaged, Missing, Taken, Unlistable, Unusable
+from pyetcd.server.archive.layout import (
+    INDEX,
+    SegmentHeader,
+    Timeline,
+    existing,
+    indexed_names,
+    listed_timelines,
+    segment_numbers,
+    timeline_name,
+    timelines,
+)
 from pyetcd.server.archive.objects import Objects
 
 PROBES_MAX: Final = 100  # beyond this many new segments, a listing is quicker
+SERIALS_SOUGHT: Final = 100  # each takes two requests, and only a restore or a forced start uses one up
 
 
 class Tip(NamedTuple):
@@ -24,11 +35,13 @@ class Tip(NamedTuple):
 def find_tips(objects: Objects, cluster_id: int) -> tuple[list[Tip], Timeline]:
     """Return the tips of a cluster's timelines, newest first, and the timeline to start if none fits.
 
-    Members that search at the same time choose the same new timeline, and only one of them can start it.
+    Members that search at the same time choose the same new timeline, and only one of them can start it. A
+    bucket's index gets all these names, so that it has each timeline before that has an object.
     """
     tips: list[Tip] = []
     serial = 0
-    for timeline in reversed(timelines(objects)):
+    found = _timelines_for(objects, cluster_id)
+    for timeline in reversed(found):
         if timeline.cluster_id != cluster_id:
             continue
         numbers = segment_numbers(timeline.log_sizes())
@@ -37,7 +50,31 @@ def find_tips(objects: Objects, cluster_id: int) -> tuple[list[Tip], Timeline]:
         tip = tip_among(timeline, numbers)
         if tip:
             tips.append(tip)
-    return tips, Timeline(objects, timeline_name(cluster_id, serial + 1))
+    unused = Timeline(objects, timeline_name(cluster_id, serial + 1))
+    if objects.is_bucket:
+        _index(objects, [*found, unused])
+    return tips, unused
+
+
+def _timelines_for(objects: Objects, cluster_id: int) -> list[Timeline]:
+    """Return the timelines. If neither a listing nor the index tells of a cluster, try each of its names."""
+    try:
+        return listed_timelines(objects)
+    except Unlistable:
+        names = indexed_names(objects)
+    if all(Timeline(objects, name).cluster_id != cluster_id for name in names):
+        names.update(timeline_name(cluster_id, serial) for serial in range(1, SERIALS_SOUGHT + 1))
+    return existing(objects, names)
+
+
+def _index(objects: Objects, due: list[Timeline]) -> None:
+    """Enter timelines in a bucket's index."""
+    names = {timeline.name for timeline in due}
+    with suppress(Unlistable):
+        names -= indexed_names(objects)
+    for name in sorted(names):
+        with suppress(Taken):
+            objects.store.create(f"{INDEX}/{name}", [])
 
 
 def tip_among(timeline: Timeline, numbers: list[int]) -> Tip | None:
