@@ -35,7 +35,7 @@ def migration(observed: Observed) -> Iterator[Finding]:
     oldest = min(releases)
     newest = max(releases)
     ours = release(SERVER_VERSION)[:2]
-    trial_first = () if any(seen.is_shadow for seen in observed.members) else _TRY_A_SHADOW
+    trial_first = _trial_advice(observed)
     cure: tuple[str, ...]
     if newest > ours:
         target = ".".join(map(str, ours))
@@ -59,6 +59,18 @@ def migration(observed: Observed) -> Iterator[Finding]:
         cure = (*trial_first, how, _BACKUP)
     evidence = tuple(f"{name} runs Go etcd {version}" for name, version in go.items())
     yield Finding("migration", "note", summary, evidence, cure)
+
+
+def _trial_advice(observed: Observed) -> tuple[str, ...]:
+    """Return how to start a shadow, unless there is one. It needs a free place for a learner."""
+    if any(seen.is_shadow for seen in observed.members):
+        return ()
+    learners = [seen for seen in observed.members if seen.member.is_learner]
+    places = min((seen.learners_max for seen in observed.members if seen.learners_max), default=1)
+    if len(learners) < places:
+        return _TRY_A_SHADOW
+    more = f"--max-learners={len(learners) + 1}"
+    return (f"# To try it first with a learner beside {names(learners)}, restart all members with {more}.",)
 
 
 def trial(observed: Observed) -> Iterator[Finding]:
