@@ -20,7 +20,7 @@ ALIASED_MAX = 2_000_000  # characters and nodes that aliases may add
 TOO_DEEP = f"the document is nested more than {DEPTH_MAX} levels deep"
 _JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 _JSON_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"(?P<colon>\s*+:)?|[{}]|NaN|-?Infinity')
-_LOADER = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
+LOADER = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
 
 type Tree = str | bool | list[Tree] | dict[str, Tree] | None
 
@@ -101,7 +101,7 @@ def to_json(tree: Tree, indent: str = "", depth: int = 0) -> str:
 
 def parse_yaml(text: str, *, any_tag: bool = False, with_lines: bool = False) -> list[Tree]:
     """Return the documents. Tags such as `!include` are refused, or ignored with `any_tag`."""
-    events = yaml.parse(text, Loader=_LOADER)
+    events = yaml.parse(text, Loader=LOADER)
     builder = _Builder(events, any_tag, with_lines)
     try:
         return [builder.node(event, 0) for event in events if isinstance(event, yaml.NodeEvent)]

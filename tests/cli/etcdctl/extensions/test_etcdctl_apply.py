@@ -196,7 +196,7 @@ MISTAKES = {
     "limits:\n  - {prefix: /a/*, live-bytes: 1}": "line 2: the prefix /a/* has a *",
     "limits:\n  - {prefix: '/b/, /e/', live-bytes: 1}": "line 2: the prefix /b/, /e/ looks like several",
     "limits:\n  - {prefix: /f/\xa0, live-bytes: 1}": r"line 2: the prefix /f/\xc2\xa0 has an invisible",
-    'limits:\n  - {prefix: "/d/\\xff", live-bytes: 1}': "line 2: in double quotes",
+    'limits:  # ééééééééé\n  - {prefix: "/d/\\xff", live-bytes: 1}': "line 2: in double quotes",
     "roles:\n  a:\n    - {access: read, prefix: '/${A}/'}": "line 3: the prefix /${A}/ has a variable",
     "roles:\n  a:\n    - {access: read, key: \u201ck\u201d}": "line 3: the key \u201ck\u201d has a stray",
     "authentication: true\nusers: {root: {no-password: true}}": "line 1: to turn authentication on",

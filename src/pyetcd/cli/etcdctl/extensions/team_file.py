@@ -21,7 +21,7 @@ from pyetcd.client.admin_results import Access
 from pyetcd.config.sizes import parse_size
 from pyetcd.explore import Accounts, Grant, Refused, Span, key_text, parse_key
 from pyetcd.explore.access import ROOT
-from pyetcd.explore.documents import Name, Tree, parse_yaml, refusal
+from pyetcd.explore.documents import LOADER, Name, Tree, parse_yaml, refusal
 from pyetcd.explore.files.importing import text_of
 from pyetcd.explore.spans import FIRST_KEY, NO_END
 from pyetcd.net.passwords import flaw_of
@@ -88,8 +88,10 @@ def _refuse_bytes_in_double_quotes(text: str) -> None:
     r"""Refuse a key such as "\xff", which YAML has turned into a character of two bytes."""
     if not _HIGH_BYTE.search(text):
         return
-    scalars = (token for token in yaml.scan(text) if isinstance(token, yaml.ScalarToken))
+    scalars = (token for token in yaml.scan(text, LOADER) if isinstance(token, yaml.ScalarToken))
     for name, value in pairwise(scalars):
+        assert value.start_mark, "a scanner marks each token"
+        assert value.end_mark, "a scanner marks each token"
         written = text[value.start_mark.index : value.end_mark.index]
         if name.value in _KEY_FIELDS and value.style == '"' and _HIGH_BYTE.search(written):
             problem = r"in double quotes, \xNN is a character and no byte; use single quotes"
