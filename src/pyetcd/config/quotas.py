@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyetcd.base.gotext import GoValueError, quote, unquote
-from pyetcd.proto.prefix_slips import slip_in
+from pyetcd.base.prefix_slips import slip_in
 
 QUOTAS_FORM: Final = "PREFIX=SIZE, such as /logs/=100MB"
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from pyetcd.base.gotext import quote
+from pyetcd.base.prefix_slips import slip_in
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.users import auth_call
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-from pyetcd.proto.prefix_slips import slip_in
 
 PERMISSIONS = {"READ": 0, "WRITE": 1, "READWRITE": 2}
 SMALLEST_KEY = OPEN_END = b"\0"

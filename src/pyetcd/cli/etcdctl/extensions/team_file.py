@@ -17,6 +17,7 @@ from typing import get_args
 import yaml
 
 from pyetcd.base.gotext import GoValueError, os_error
+from pyetcd.base.prefix_slips import escaped, slip_in
 from pyetcd.client.admin_results import Access
 from pyetcd.config.sizes import parse_size
 from pyetcd.explore import Accounts, Grant, Refused, Span, key_text, parse_key
@@ -26,7 +27,6 @@ from pyetcd.explore.files.importing import text_of
 from pyetcd.explore.spans import FIRST_KEY, NO_END
 from pyetcd.net.passwords import flaw_of
 from pyetcd.proto.limits import Kind, Limit, LimitError, decode
-from pyetcd.proto.prefix_slips import escaped, slip_in
 
 FILE_BYTES_MAX = 16 << 20
 PASSWORD_BYTES_MAX = 72  # bcrypt's
