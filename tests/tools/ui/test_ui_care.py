@@ -68,7 +68,7 @@ def test_undo_reads_a_compacted_revision_from_the_archive(tab: Tab, root: Client
     tab.field("Type /work/ to confirm").fill("/work/")
     tab.confirm("Undo")
     assert [(kv.key, kv.text) for kv in root.list()] == [(b"/work/a", "draft")]
-    tab.follow(f"go back to revision {last}")
+    tab.visit("undo", prefix="/work/", revision=str(last))
     tab.sees(f"Back to revision {last}: ")
     tab.field("Read from").select_option("only the archive")
     tab.press("Show")
