@@ -91,8 +91,6 @@ class Wanted:
 
 
 def restore(call: Invocation) -> None:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "snapshot restore requires exactly one argument")
     names_archive, is_given = _names_archive(call), call.flags["bump-revision"].changed
     bump = call.number("bump-revision") if is_given else DEFAULT_BUMP
     if call.flags["mark-compacted"].changed and call.on("mark-compacted") != (bump > 0):

@@ -39,8 +39,6 @@ READER = "v3/maintenance.go"
 
 
 def save(call: Invocation) -> None:
-    if len(call.args) != 1:
-        raise Exit(BAD_ARGS, "snapshot save expects one argument <filename>")
     path = call.args[0]
     # A password prompt must not become part of the data.
     with redirect_stdout(sys.stderr if path == "-" else sys.stdout):

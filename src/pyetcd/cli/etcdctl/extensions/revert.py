@@ -60,8 +60,6 @@ def _refuse_unknown(client: Client, prefix: bytes, *, one_key: bool) -> None:
 
 
 def _arguments(call: Invocation) -> tuple[bytes, int]:
-    if not call.args:
-        raise Exit(BAD_ARGS, 'revert command needs a prefix ("" for all keys)')
     if call.flags["by-user"].changed and not call.text("by-user"):
         raise Exit(BAD_ARGS, "--by-user must not be empty")
     has_time = call.flags["to-time"].changed

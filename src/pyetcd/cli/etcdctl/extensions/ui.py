@@ -35,8 +35,6 @@ DESKTOP_VARIABLES = ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
 
 def ui(call: Invocation) -> None:
     port, may_write = call.number("port"), call.on("write")
-    if call.args:
-        raise Exit(BAD_ARGS, "ui command accepts no arguments")
     if not 0 <= port <= PORT_MAX:
         raise Exit(BAD_ARGS, f"--port must be between 0 and {PORT_MAX}")
     settings = Settings(call)
