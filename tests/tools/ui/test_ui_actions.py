@@ -49,7 +49,11 @@ def test_only_the_choice_of_all_keys_grants_them(ui: Ui, root: Client) -> None:
     for scope in "prefix", "key", "range":
         assert "choose all keys" in ui.error("grant_permission", **grant, scope=scope, key="")
     assert "must come after" in ui.error("grant_permission", **grant, scope="range", key="b", end="a")
+    assert "are literal" in ui.error("grant_permission", **grant, scope="key", key="/team/*/cfg")
+    assert "not expanded" in ui.error("grant_permission", **grant, scope="prefix", key="/${TEAM}/")
     assert root.auth.permissions("wide") == []
+    ui.result("grant_permission", **grant, scope="key", key=r"/team/\x2a")
+    root.auth.revoke_permission("wide", "/team/*")
     ui.result("grant_permission", **grant, scope="all")
     assert root.auth.permissions("wide") == [("read", b"\0", b"\0")]
     root.auth.delete_role("wide")
@@ -70,6 +74,8 @@ def test_a_password_is_reported_as_set_only_if_it_works(
     root.auth.add_user("certified", None)
     assert "certified cannot log in" in ui.error("change_password", user="certified", password="new")
     root.auth.delete_user("certified")
+    assert "ends with a blank" in ui.error("change_password", user="ann", password="new ")
+    assert "ends with a blank" in ui.error("add_user", user="bob", password="new ")
     assert ui.result("change_password", user="ann", password="new") is True
     with connect(**options | {"user": "ann", "password": "new"}, timeout=SECONDS) as ann:
         assert ann.count("/team/") == 0

@@ -166,17 +166,15 @@ def test_an_import_that_stops_says_how_far_it_came_and_is_compared_again(tab: Ta
     tab.sees("2 new, 0 different, 300 same")
 
 
-def test_an_empty_or_starred_prefix_is_not_granted(tab: Tab, root: Client) -> None:
+def test_an_empty_prefix_is_not_granted(tab: Tab, root: Client) -> None:
     root.auth.add_role("audit")
     tab.visit("access")
     tab.press("Grant permission", tab.row("audit"))
     key = tab.field("Key or prefix")
-    for text, question in ("", "fill out"), ("/app/*", "no wildcard"), ("/team/*/cfg/", "no wildcard"):
-        key.fill(text)
-        with tab.requests() as sent:
-            key.press("Enter")
-        assert "grant_permission" not in sent
-        assert question in key.evaluate("field => field.validationMessage")
+    with tab.requests() as sent:
+        key.press("Enter")
+    assert "grant_permission" not in sent
+    assert "fill out" in key.evaluate("field => field.validationMessage")
     tab.field("Covers").select_option("all")
     tab.confirm("Grant")
     assert root.auth.permissions("audit") == [("read", b"\0", b"\0")]

@@ -7,8 +7,10 @@ from contextlib import contextmanager
 from typing import Final, Literal
 
 from pyetcd import explore
+from pyetcd.base.prefix_slips import escaped, slip_in
 from pyetcd.client.errors import AuthenticationFailed, EtcdError, Unavailable
 from pyetcd.explore.values import utf8
+from pyetcd.net.passwords import flaw_of
 from pyetcd.proto.errors import INVALID_AUTH_MANAGEMENT
 from pyetcd.tools.ui.context import Context
 from pyetcd.tools.ui.messages import fields
@@ -49,7 +51,7 @@ def add_user(context: Context, *, user: str, password: str) -> None:
     """A user without a password signs in with a client certificate."""
     _check_name(user)
     _check_password(password)
-    context.client.auth.add_user(user, password or None)
+    context.client.auth.add_user(user, _checked(password) if password else None)
 
 
 def delete_user(context: Context, *, user: str) -> None:
@@ -69,7 +71,7 @@ def change_password(context: Context, *, user: str, password: str) -> bool:
         "one. Delete the user, and create it with a password."
     )
     try:
-        client.auth.change_password(user, password)
+        client.auth.change_password(user, _checked(password))
     except EtcdError as error:
         if _HAS_NO_PASSWORD not in error.message:
             raise
@@ -105,17 +107,20 @@ def delete_role(context: Context, *, role: str) -> None:
 
 
 def grant_permission(
-    context: Context, *, role: str, access: str, scope: str, key: bytes = b"", end: bytes = b""
+    context: Context, *, role: str, access: str, scope: str, key: str = "", end: bytes = b""
 ) -> None:
     """Grant access to a `key`, a `prefix`, a `range` or `all` keys. An empty field never stands for all."""
     if access not in ACCESS:
         raise explore.Refused(f"access must be one of {', '.join(ACCESS)}")
     if _FIELDS_OF_SCOPES.get(scope) != (bool(key), bool(end)):
         raise explore.Refused("Name a key, a prefix or both ends of a range, or choose all keys.")
-    if end and not explore.Span(key, end).holds(key):
+    first = explore.parse_key(key)
+    if not end and (slip := slip_in(key)):
+        raise explore.Refused(f"The {scope} {slip}. If the keys really look so, write {escaped(first)}")
+    if end and not explore.Span(first, end).holds(first):
         raise explore.Refused("The end of the range must come after its first key.")
     is_prefix = scope in ("prefix", "all")
-    context.client.auth.grant_permission(role, ACCESS[access], key, prefix=is_prefix, end=end or None)
+    context.client.auth.grant_permission(role, ACCESS[access], first, prefix=is_prefix, end=end or None)
 
 
 def revoke_permission(context: Context, *, role: str, key: bytes, end: bytes) -> None:
@@ -131,6 +136,12 @@ def _check_password(password: str) -> None:
     """Refuse a password that bcrypt cannot take. A member's own refusal has the code of an outage."""
     if (size := len(utf8(password))) > PASSWORD_BYTES_MAX:
         raise explore.Refused(f"A password may have {PASSWORD_BYTES_MAX} bytes, and this one has {size}.")
+
+
+def _checked(password: str) -> str:
+    if flaw := flaw_of(password):
+        raise explore.Refused(f"The password {flaw}.")
+    return password
 
 
 @contextmanager

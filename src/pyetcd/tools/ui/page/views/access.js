@@ -23,7 +23,6 @@ import {
 
 const ACCESS = { read: "Read", write: "Write", readwrite: "Read and write" };
 const SCOPES = { prefix: "All keys with this prefix", key: "Only this key", range: "A range from this key", all: "All keys" };
-const NO_WILDCARD = "A * is no wildcard. Leave it out, or write \\x2a for keys that have a star there.";
 const ROOT_ONLY = "Only users with the root role can see other users and their roles.";
 const AUTH_OFF = "Authentication is off, so every client may read and write.";
 
@@ -228,7 +227,7 @@ const addRole = () =>
   });
 
 function grantPermission(role) {
-  const key = input("key", "", { required: true, oninput: () => key.setCustomValidity(key.value.includes("*") ? NO_WILDCARD : "") });
+  const key = input("key", "", { required: true });
   const end = input("end", "", { required: true, disabled: true });
   const keyField = field("Key or prefix", key);
   const endField = Object.assign(field("End of the range", end, "This key is not included."), { hidden: true });
