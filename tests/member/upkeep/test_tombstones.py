@@ -16,6 +16,9 @@ from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
     AlarmRequest,
+    AuthEnableRequest,
+    AuthUserAddRequest,
+    AuthUserGrantRoleRequest,
     CompactionRequest,
     DeleteRangeRequest,
     PutRequest,
@@ -49,6 +52,9 @@ def test_members_free_the_tombstones_and_no_other_history(tmp_path: Path, flag: 
         async with voting(tmp_path, count, quota_backend_bytes=QUOTA, **{flag: True}) as voters:
             leader = await voters.led()
             deletion = await fill_and_delete(leader)
+            await ask(leader, AuthUserAddRequest(name="root", options={"no_password": True}))
+            await ask(leader, AuthUserGrantRoleRequest(user="root", role="root"))
+            await ask(leader, AuthEnableRequest())
             for member in voters:
                 pilot = Autopilot(member.config, UnsyncedFiles(), time.time, random.Random(1))
                 pilot.export(mock.Mock())
