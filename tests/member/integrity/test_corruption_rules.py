@@ -104,8 +104,11 @@ class Compared:
             self.outvoted.append(peer.id)
         return False
 
-    def later(self) -> None:
-        """Run a member's late check for ten minutes."""
+    async def downgrade_enabled(self, url: Url, seconds: float) -> bool:
+        return False
+
+    def later(self, *, has_snapshot: bool = False) -> None:
+        """Run a member's late check for ten minutes, or that of a snapshot without a checksum."""
         check = SelfCheck(
             self.cluster,
             SimpleNamespace(revision=REVISION),
@@ -114,8 +117,10 @@ class Compared:
             leave=lambda why: self.outvoted.append(1),
             raise_alarm=self.alarms.append,
         )
+        if has_snapshot:
+            check.doubt_snapshot()
         with pytest.raises(TimeoutError):
-            run(asyncio.wait_for(check.check_late(), 600.0))
+            run(asyncio.wait_for(check.check_snapshots() if has_snapshot else check.check_late(), 600.0))
 
     def initially(self) -> None:
         run(self.corruption.check_initially(1.0))
@@ -250,6 +255,16 @@ def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
     compared.by_time, compared.failures = [(70.0, [told(8)]), (1e9, [told(7)])], [errors.LEADER_CHANGED()]
     compared.later()
     assert (compared.failures, compared.alarms) == ([], [0])
+
+
+@pytest.mark.parametrize(("hash", "outvoted"), [(5, []), (9, [1])])
+def test_a_snapshot_among_go_members_is_compared_only_by_a_cached_hash(
+    hash: int, outvoted: list[int]
+) -> None:
+    compared = Compared(told(8), told(8))
+    compared.are_go, compared.of_compactions = True, {4: [told(hash, 1)] * 2}
+    compared.later(has_snapshot=True)
+    assert (compared.outvoted, set(compared.asked)) == (outvoted, {4})
 
 
 def test_a_transient_difference_is_not_corruption() -> None:
