@@ -62,6 +62,7 @@ ETCD_CERT_FILE=/etc/etcd/$name.crt
 ETCD_KEY_FILE=/etc/etcd/$name.key
 ETCD_TRUSTED_CA_FILE=/etc/etcd/ca.crt
 ETCD_CLIENT_CERT_AUTH=true
+ETCD_INITIAL_AUTH=true
 # Peers
 ETCD_LISTEN_PEER_URLS=https://${ip[$name]}:2380
 ETCD_INITIAL_ADVERTISE_PEER_URLS=https://${ip[$name]}:2380

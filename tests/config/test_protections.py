@@ -125,6 +125,19 @@ def test_a_file_does_not_cancel_the_protection_of_a_flag_or_a_variable(
     check_ignored_settings(checking, parse_arguments(flags), variables)
 
 
+def test_initial_auth_needs_a_way_for_root_to_log_in_and_is_not_cancelled() -> None:
+    certificates = ("--cert-file=c", "--key-file=k", "--trusted-ca-file=f", "--client-cert-auth")
+    check_start(configured("--initial-auth", "--initial-root-password-file=f"))
+    check_start(configured("--initial-auth", f"--listen-client-urls={SECURE}", *certificates))
+    for flags in ((), certificates, (f"--listen-client-urls={SECURE}", *certificates[:-1])):
+        with pytest.raises(ConfigError, match="root could never log in"):
+            check_start(configured("--initial-auth", *flags))
+    with pytest.raises(ConfigError, match="no effect without --initial-auth"):
+        check_start(configured("--initial-root-password-file=f"))
+    with pytest.raises(ConfigError, match="set initial-auth in that file"):
+        check_ignored_settings(parse_file(b"name: a"), parse_arguments(["--initial-auth"]), {})
+
+
 def test_a_file_may_put_aside_what_asks_for_nothing() -> None:
     variables = {"ETCD_CLIENT_CERT_AUTH": "false", "ETCD_TLS_MIN_VERSION": "TLS1.2", "ETCD_PEER_CRL_FILE": ""}
     check_ignored_settings(parse_file(FILE.encode()), parse_arguments(["--trusted-ca-file="]), variables)

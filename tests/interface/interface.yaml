@@ -19,8 +19,9 @@ command etcd: --advertise-client-urls --archive --archive-base-interval --archiv
   --distributed-tracing-instance-id --distributed-tracing-sampling-rate --distributed-tracing-service-name
   --downgrade-check-time --election-timeout --enable-distributed-tracing --enable-grpc-gateway --enable-log-rotation
   --enable-pprof --feature-gates --force --force-new-cluster --grpc-keepalive-interval --grpc-keepalive-min-time
-  --grpc-keepalive-timeout --heartbeat-interval --help --host-whitelist --initial-advertise-peer-urls --initial-cluster
-  --initial-cluster-state --initial-cluster-token --initial-election-tick-advance --key-file --leader-priority
+  --grpc-keepalive-timeout --heartbeat-interval --help --host-whitelist --initial-advertise-peer-urls --initial-auth
+  --initial-cluster --initial-cluster-state --initial-cluster-token --initial-election-tick-advance
+  --initial-root-password-file --key-file --leader-priority
   --listen-client-http-urls --listen-client-urls --listen-metrics-urls --listen-peer-urls --log-format --log-level
   --log-outputs --log-rotation-config-json --logger --max-concurrent-streams --max-learners --max-request-bytes
   --max-requests-per-connection --max-requests-per-user --max-result-buffer --max-retry-attempts --max-snapshots

@@ -695,6 +695,21 @@ _AUTH_FLAGS: Final = (
         help="Seconds a simple token lives unused, or a signed one without the option ttl.",
     ),
     Flag(
+        "initial-auth",
+        ValueKind.BOOL,
+        field="initial_auth",
+        shown="false",
+        help="Give a new cluster the user root and authentication before serving a client. Not in etcd.",
+        is_ours=True,
+    ),
+    Flag(
+        "initial-root-password-file",
+        ValueKind.STRING,
+        field="initial_root_password_file",
+        help="File with root's password for --initial-auth (empty: only a certificate). Not in etcd.",
+        is_ours=True,
+    ),
+    Flag(
         "password-cache-ttl",
         ValueKind.DURATION,
         field="password_cache_ttl_seconds",

@@ -1,6 +1,6 @@
-"""Refuses TLS settings that ask for a protection which the member would not apply.
+"""Refuses settings that ask for a protection which the member would not apply.
 
-A side that uses only `http://` and `unix://` URLs has chosen to do without TLS, and is never refused.
+A side that uses only `http://` and `unix://` URLs has chosen to do without TLS, and is not refused for it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ PEER_CHECKS: Final = (
     "peer-cert-allowed-cn",
     "peer-cert-allowed-hostname",
 )
-PROTECTIONS: Final = (*CLIENT_CHECKS, *PEER_CHECKS, "cipher-suites", "tls-min-version")
+PROTECTIONS: Final = (*CLIENT_CHECKS, *PEER_CHECKS, "cipher-suites", "tls-min-version", "initial-auth")
 
 
 def cancelled(config: ServerConfig) -> str:
@@ -54,6 +54,22 @@ def cancelled(config: ServerConfig) -> str:
                 f"--{checks[0]} would admit a certificate of any authority that this system trusts: "
                 f"set --{prefix}trusted-ca-file to your own authority's"
             )
+    return _cancelled_initial_auth(config)
+
+
+def _cancelled_initial_auth(config: ServerConfig) -> str:
+    if config.initial_root_password_file:
+        return (
+            "" if config.initial_auth else "--initial-root-password-file has no effect without --initial-auth"
+        )
+    names_users = config.client_tls.client_cert_auth and any(
+        url.is_secure for url in config.listen_client_urls
+    )
+    if config.initial_auth and not names_users:
+        return (
+            "with --initial-auth, root could never log in: "
+            "set --initial-root-password-file, or serve https with --client-cert-auth"
+        )
     return ""
 
 
@@ -82,7 +98,9 @@ def _is_implied(config: ServerConfig, flag: str) -> bool:
 
 
 def _would_matter(config: ServerConfig, flag: str) -> bool:
-    """Return whether a port to which this flag applies uses TLS."""
+    """Return whether a port to which this flag applies uses TLS. Authentication matters without it."""
+    if flag == "initial-auth":
+        return True
     clients = (*config.listen_client_urls, *config.listen_client_http_urls, *config.listen_metrics_urls)
     urls = () if flag in PEER_CHECKS else clients
     if flag not in CLIENT_CHECKS:

@@ -218,6 +218,8 @@ class ServerConfig:
     auth_token: str = field(default="simple", repr=False)
     bcrypt_cost: int = 10
     auth_token_ttl_seconds: int = 300
+    initial_auth: bool = False
+    initial_root_password_file: str = ""
     password_cache_ttl_seconds: float = 0.0
     max_requests_per_user: int = 0
     max_requests_per_connection: int = 0

@@ -26,6 +26,7 @@ from pyetcd.server.audit_log import open_audit
 from pyetcd.server.descriptor_watch import watch_descriptors
 from pyetcd.server.descriptors import RESERVED, TOO_LOW, TooFewDescriptors, connections
 from pyetcd.server.host import Controller, Host
+from pyetcd.server.initial_auth import BadRootPassword, set_up_root
 from pyetcd.server.local_address import local_address
 from pyetcd.server.port.tls.certificates import Certificates
 from pyetcd.server.port.tls.self_signed import CannotGenerate, renewer, with_certificates
@@ -170,7 +171,8 @@ class _Ending:
             return  # one failure causes others; the first is the reason
         self.has_failed = True
         self.has_lost_files = isinstance(error, FilesLost)
-        foreseen = isinstance(error, BackendFailed | DatabaseError | Unfit | OSError) or lacks_threads(error)
+        kinds = BackendFailed | BadRootPassword | DatabaseError | Unfit | OSError
+        foreseen = isinstance(error, kinds) or lacks_threads(error)
         _log.fatal(
             "the member is stopping because of an error", log_fields(error), exc=None if foreseen else error
         )
@@ -228,7 +230,7 @@ async def _serve(
         expiry.start(loop)
     lag.start()
     counting = loop.create_task(watch_descriptors(outside.files, executor, host.descriptors()))
-    publishing = loop.create_task(_get_ready(member))
+    publishing = loop.create_task(_get_ready(member, outside))
     publishing.add_done_callback(lambda task: published.set())
     ending.code.add_done_callback(lambda future: published.set())
     await published.wait()
@@ -267,6 +269,8 @@ async def _serve(
     return FAILED if ending.has_failed else code
 
 
-async def _get_ready(member: Member) -> None:
+async def _get_ready(member: Member, outside: Outside) -> None:
     await member.publish()
     await member.versions.until_decided_alone()
+    if member.config.initial_auth:
+        await set_up_root(member, outside.files, outside.hashing)

@@ -33,6 +33,7 @@ MODULES = (
     "slow_spells",
     "differing_data",
     "first_entries",
+    "initial_auth",
     "flow_control",
     "store",
     "leases",

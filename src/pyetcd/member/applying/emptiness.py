@@ -6,7 +6,10 @@ from pyetcd._native import FAILURES
 from pyetcd.member.applying.state import ReplicatedState, decode
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Entry, MemoryStorage
+from pyetcd.store.auth.access import ROOT
+from pyetcd.store.auth.store import AuthStore
 
+_STEPS_OF_ROOT = 3
 _FIRST_WRITES = (  # no other request changes an empty store
     InternalRaftRequest.PUT_FIELD_NUMBER,
     InternalRaftRequest.TXN_FIELD_NUMBER,
@@ -16,8 +19,24 @@ _FIRST_WRITES = (  # no other request changes an empty store
 )
 
 
-def has_applied_write(state: ReplicatedState) -> bool:
-    return state.store.revision > 1 or len(state.lessor) > 0 or state.auth.revision > 1
+def has_applied_write(state: ReplicatedState, *, apart_from_root: bool = False) -> bool:
+    """With `apart_from_root`, the user and the role that `--initial-auth` makes do not count."""
+    if state.store.revision > 1 or len(state.lessor) > 0:
+        return True
+    changes = state.auth.revision - 1
+    if apart_from_root and changes <= _STEPS_OF_ROOT:
+        changes -= _steps_of_root(state.auth)
+    return changes > 0
+
+
+def _steps_of_root(auth: AuthStore) -> int:
+    """Count by how much the user root, the role root and its grant have raised the revision of the users.
+
+    Any other change raises it further, and so does `auth disable`.
+    """
+    user = auth.user(ROOT)
+    has_role = ROOT in auth.role_list().roles
+    return has_role + (0 if user is None else 1 + (ROOT in user.roles))
 
 
 def has_unapplied_write(state: ReplicatedState, log: MemoryStorage) -> bool:

@@ -161,7 +161,7 @@ class Parts:
         self.quota = Quota(
             self.backend, self.store, config.quota_limit_bytes, config.max_request_bytes, admit
         )
-        self.incarnation_guard.begin(self.store.revision, self.state)
+        self.incarnation_guard.begin(self.store.revision, self.state, sets_up_root=config.initial_auth)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)
         self._build_requests(config, opened, wire)

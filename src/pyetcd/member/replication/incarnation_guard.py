@@ -84,6 +84,7 @@ class IncarnationGuard:
         # Who is behind each open connection. A refused request may come from another process with that ID.
         self._connected: dict[int, PeerState] = {}
         self._state: ReplicatedState | None = None
+        self._sets_up_root = False
         self._is_assumed = False  # the incarnation holds only for this run
         self._snapshot_senders: dict[int, Incarnation] = {}  # by the snapshot's index
 
@@ -91,9 +92,14 @@ class IncarnationGuard:
     def incarnation(self) -> Incarnation:
         return self.identity.incarnation
 
-    def begin(self, revision: int, state: ReplicatedState | None = None) -> None:
-        """Start announcing the incarnation. That of a newly restored member follows from `revision`."""
-        self._state = state
+    def begin(
+        self, revision: int, state: ReplicatedState | None = None, *, sets_up_root: bool = False
+    ) -> None:
+        """Start announcing the incarnation. That of a newly restored member follows from `revision`.
+
+        With `sets_up_root`, the user root is no client's write, so a cluster with only that gives way.
+        """
+        self._state, self._sets_up_root = state, sets_up_root
         if self.incarnation.origin == RESTORED:
             self._set_incarnation(Incarnation(FOUNDED + revision))
         else:
@@ -135,7 +141,7 @@ class IncarnationGuard:
         """Return whether this member's cluster was founded, and it has applied no client's write since."""
         if self._state is None or self.incarnation.origin != FOUNDED or self.identity.forced_out:
             return False
-        return not has_applied_write(self._state)
+        return not has_applied_write(self._state, apart_from_root=self._sets_up_root)
 
     def other_copies(self) -> list[int]:
         """Return the members whose latest request showed data of another incarnation."""
