@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import re
 import ssl
-from contextlib import closing
-from http.client import HTTPSConnection
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
 import pytest
 import yaml
@@ -57,6 +59,43 @@ def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restart
     for alert in yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"][0]["rules"]:
         for metric in set(re.findall(r"(\w+)\{\}", alert["expr"])) - later:
             assert f"# TYPE {metric.removesuffix('_bucket')} " in exported
+
+
+def test_a_new_cluster_refuses_a_client_that_writes_from_the_first_second(site: Site) -> None:
+    """Helm's wait times out, so it creates no hook."""
+    pods = ("store-0", "store-1", "store-2")
+    answers: dict[str, set[int]] = {pod: set() for pod in pods}
+    over = threading.Event()
+
+    def intrude(name: str) -> None:
+        while not over.wait(0.01):
+            with suppress(KeyError, OSError, HTTPException):  # the pod has no address or no port yet
+                address = site.pod(name).address
+                with closing(HTTPConnection(address, 2379, timeout=30)) as connection:
+                    while address and not over.wait(0.01):
+                        connection.request("POST", "/v3/kv/put", '{"key": "aW50cnVkZXI="}')
+                        answer = connection.getresponse()
+                        answer.read()
+                        answers[name].add(answer.status)
+
+    site.hold(*pods)
+    with pytest.raises(Refused):
+        site.apply({"auth": EVERYTHING["auth"]}, "store", "--wait", "--timeout=10s")
+    assert len(site.api.get("jobs")["items"]) == 1
+    with ThreadPoolExecutor(len(pods)) as pool:
+        intruders = [pool.submit(intrude, pod) for pod in pods]
+        try:
+            site.release()
+            site.until(lambda: all(answers.values()) or any(each.done() for each in intruders), "all answers")
+            site.login = ROOT
+            site.settle(3)
+        finally:
+            over.set()
+    for each in intruders:
+        each.result()
+    assert answers == {pod: {400} for pod in pods}, "etcd's status for an empty user name"
+    assert site.value("store-0", "intruder") == ""
+    site.until_said("store-auth-*", "User: root")
 
 
 def test_one_member_grows_to_three_even_if_it_is_down_and_a_rollback_shrinks_it(site: Site) -> None:

@@ -7,15 +7,18 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from copy import deepcopy
 from pathlib import Path
 
 import pytest
 import yaml
 
+import pyetcd
 from pyetcd.config.flag_table import FLAGS
 from pyetcd.config.server_config import ServerConfig
 from tests.chart.helm import CHART, EVERYTHING, RELEASED, Object, Refused, helm, render, selects
+from tests.interop.servers import Etcd
 from tests.support.missing import need_program
 from tests.support.ports import free_port
 
@@ -271,7 +274,7 @@ def test_placement_and_resources_reach_the_pods() -> None:
     assert members.items() <= member["spec"].items()
     assert member["spec"]["containers"][0]["resources"]["limits"] == {"memory": "9Gi"}
     assert selects({"team": "a", "app.kubernetes.io/name": "pyetcd"}, member)
-    assert [pod["metadata"]["annotations"] for pod in job_pods(objects)] == [{"mesh": "false"}] * 2
+    assert [pod["metadata"]["annotations"] for pod in job_pods(objects)] == [{"mesh": "false"}] * 3
 
 
 def test_selectors_find_the_members_and_no_job(everything: Mapping[str, Object]) -> None:
@@ -371,6 +374,19 @@ def test_an_alert_fires_for_a_member_that_is_down_has_no_pod_or_needs_a_certific
     (tmp_path / "cases.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": cases}))
     need_program("promtool", "prometheus")
     subprocess.run(["promtool", "test", "rules", tmp_path / "cases.yaml"], check=True, timeout=60)
+
+
+def test_members_close_a_new_cluster_and_a_job_exists_even_if_helm_gives_up_waiting() -> None:
+    for values in ({}, {"protectQuorum": False}, {"steward": {"enabled": False}}):
+        objects = render({"auth": EVERYTHING["auth"], **values})
+        pod = member_pod(objects)
+        assert variables(pod)["ETCD_INITIAL_AUTH"] == "true"
+        mounts = {each["name"]: each["mountPath"] for each in pod["spec"]["containers"][0]["volumeMounts"]}
+        (secret,) = [each["secret"] for each in pod["spec"]["volumes"] if each["name"] == "root-password"]
+        path = f"{mounts['root-password']}/{secret['items'][0]['path']}"
+        assert variables(pod)["ETCD_INITIAL_ROOT_PASSWORD_FILE"] == path
+    jobs = [each["metadata"] for each in objects.values() if each["kind"] == "Job"]
+    assert sorted("helm.sh/hook" in job.get("annotations", {}) for job in jobs) == [False, True]
 
 
 def test_the_longest_release_name_gives_valid_names() -> None:
@@ -509,3 +525,11 @@ def test_a_password_that_would_lock_root_out_is_refused(password: str) -> None:
     done = run_script("auth.sh", ETCDCTL_PASSWORD=password)
     assert done.returncode == 1
     assert "correct the Secret" in done.stderr
+
+
+def test_the_job_closes_a_cluster_whose_root_was_added_without_a_password(tmp_path: Path) -> None:
+    with closing(Etcd(tmp_path, bcrypt_cost=4)) as member, pyetcd.connect(member.client_url) as client:
+        client.auth.add_user("root", None)
+        given = {"PATH": PATH, "ETCDCTL_ENDPOINTS": member.client_url, "ETCDCTL_PASSWORD": "two words"}
+        subprocess.run(["sh", CHART / "files/auth.sh"], env=given, check=True, timeout=60)
+        assert client.auth.enabled()

@@ -49,7 +49,7 @@ tls:
     duration: 2160h
     extraNames: []  # more DNS names under which clients reach the cluster
 
-# A job creates the user root, and enables authentication.
+# A new cluster serves no client before it has the user root and authentication. Any other gets them from a job.
 auth:
   enabled: false
   secret: ""  # holds root's password

@@ -13,15 +13,26 @@ esac
 
 set_password() { printf '%s\n' "$password" "$password" | etcdctl user "$1" root; }
 
-until status=$(etcdctl auth status); do
-    echo "waiting for the cluster at $ETCDCTL_ENDPOINTS"
-    sleep 2
+is_enabled() {
+    until status=$(etcdctl auth status); do
+        echo "waiting for the cluster at $ETCDCTL_ENDPOINTS"
+        sleep 2
+    done
+    case $status in *'Status: false'*) return 1 ;; esac
+}
+
+# A user that was added with --no-password can get a password only if it is added anew.
+set_up_root() { set_password add || set_password passwd || { etcdctl user delete root && set_password add; }; }
+
+# The chart's other job may overtake this one, so a step may fail although authentication is on in the end.
+for _ in 1 2 3; do
+    if is_enabled; then break; fi
+    { set_up_root && etcdctl auth enable; } || sleep 1
 done
-case $status in *'Status: false'*)
-    set_password add || set_password passwd
-    etcdctl auth enable
-    ;;
-esac
+if ! is_enabled; then
+    echo "cannot enable authentication, so the cluster is open to all" >&2
+    exit 1
+fi
 if ! ETCDCTL_USER=root ETCDCTL_PASSWORD=$password etcdctl user get root; then
     echo "cannot log in as root; if the Secret has a new password, set it with 'etcdctl user passwd root'" >&2
     exit 1

@@ -42,6 +42,11 @@ ETCD_PEER_CLIENT_CERT_AUTH: true
 ETCD_PEER_CERT_ALLOWED_HOSTNAME: {{ include "pyetcd.name" . }}-0.{{ $domain }}
 {{- end }}
 
+{{- if .Values.auth.enabled }}
+ETCD_INITIAL_AUTH: true
+ETCD_INITIAL_ROOT_PASSWORD_FILE: /run/etcd/root/password
+{{- end }}
+
 {{- if .Values.archive.enabled }}
 ETCD_ARCHIVE: {{ .Values.archive.bucket | default "/mnt/archive" | quote }}
 ETCD_ARCHIVE_RETENTION: {{ include "pyetcd.text" .Values.archive.retention }}

@@ -91,9 +91,9 @@ spec:
             {{- if .Values.tls.client.enabled }}
             - {name: steward-tls, mountPath: /run/etcd/steward-tls, readOnly: true}
             {{- end }}
+            {{- end }}
             {{- if .Values.auth.enabled }}
             - {name: root-password, mountPath: /run/etcd/root, readOnly: true}
-            {{- end }}
             {{- end }}
           ports:
             - {name: client, containerPort: 2379}
@@ -119,9 +119,7 @@ spec:
         {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
-        {{- if $hasSteward }}
-        - {name: steward, configMap: {name: {{ include "pyetcd.name" . }}-steward}}
-        {{- /* Only adding and removing members needs the optional Secrets. */}}
+        {{- /* Only founding the cluster, and adding and removing members, need the optional Secrets. */}}
         {{- if .Values.auth.enabled }}
         - name: root-password
           secret:
@@ -129,6 +127,8 @@ spec:
             items: [{key: {{ quote .Values.auth.key }}, path: password}]
             optional: true
         {{- end }}
+        {{- if $hasSteward }}
+        - {name: steward, configMap: {name: {{ include "pyetcd.name" . }}-steward}}
         {{- if .Values.tls.client.enabled }}
         - name: steward-tls
           secret:
