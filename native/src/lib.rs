@@ -87,6 +87,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(fallocate::write_back, module)?)?;
     #[cfg(target_os = "linux")]
     module.add_function(wrap_pyfunction!(memory_file::memory_file, module)?)?;
+    module.add_function(wrap_pyfunction!(server::check_revocation_file, module)?)?;
     module.add_function(wrap_pyfunction!(server::usable_cores, module)?)?;
     module.add_function(wrap_pyfunction!(trim::trimmed, module)?)?;
     module.add_function(wrap_pyfunction!(untrack::untrack, module)?)?;

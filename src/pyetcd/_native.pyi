@@ -160,6 +160,9 @@ class Limits:
         `tripwire` is for tests: the wire panics at a request with this path, or a status with this message.
         """
 
+def check_revocation_file(path: str) -> None:
+    """Raise ValueError unless the file holds revocation lists that `Tls` can use."""
+
 @final
 class Tls:
     """The TLS settings of a listener. Certificates and keys are PEM; unusable ones raise ValueError.

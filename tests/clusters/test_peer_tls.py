@@ -224,23 +224,22 @@ def test_a_member_that_has_lost_its_certificate_gets_no_more_data(
 ) -> None:
     """It goes on trusting the others, and they dial it too."""
     kept, lost = Authority(tmp_path / "kept", "kept"), Authority(tmp_path / "lost", "lost")
-    lost.issue("spare")  # a list names serial numbers, whichever authority has issued them
     both, trusted = tmp_path / "both.pem", tmp_path / "trusted.pem"
     for path in (both, trusted):
         path.write_bytes(kept.ca.read_bytes() + lost.ca.read_bytes())
     cert, key = kept.issue("member", ["127.0.0.1"])
-    flags = {"peer_cert_file": cert, "peer_key_file": key, "peer_crl_file": kept.crl}
+    flags = {"peer_cert_file": cert, "peer_key_file": key, "peer_crl_file": lost.crl}
     cluster = Secured(tmp_path, [OURS] * 3, peer_trusted_ca_file=trusted, **flags)
     former, *others = cluster.members
     cert, key = lost.issue("former", ["127.0.0.1"])
-    own = {"cert": cert, "key": key, "crl": lost.crl, "trusted-ca": both}
+    own = {"cert": cert, "key": key, "crl": kept.crl, "trusted-ca": both}
     former.flags = {**former.flags, **{f"peer-{name}-file": str(path) for name, path in own.items()}}
     made.enter_context(cluster)
     cluster.move_leader(others[0])
     agree(cluster)
     before = [member.output.count("certificates were loaded again") for member in others]
     if change == "revoked":
-        kept.revoke(lost.serial("former"))
+        lost.revoke("former")
     else:
         trusted.write_bytes(kept.ca.read_bytes())
     for member, count in zip(others, before, strict=True):

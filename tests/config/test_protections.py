@@ -11,9 +11,10 @@ from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.config_file import check_ignored_settings, parse_file
 from pyetcd.config.flags import FlagError, parse_arguments, without_secrets
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.server.port.tls.certificates import Certificates
+from pyetcd.server.port.tls.certificates import BadCertificate, Certificates
 from pyetcd.server.port.tls.self_signed import with_certificates
 from pyetcd.store.storage.files import OsFiles
+from tests.support.certificates import Authority
 
 SECURE = "https://127.0.0.1:1"
 CLIENT_CHECKS = ["--client-crl-file=f", "--client-cert-allowed-hostname=a"]
@@ -95,6 +96,19 @@ def test_a_member_that_listens_without_tls_still_verifies_the_peers_that_it_dial
 def test_a_member_without_files_still_dials_with_its_restrictions(flag: str) -> None:
     config = configured(flag)
     assert Certificates(OsFiles(), config).dial(config.peer_tls, "") is not None
+
+
+@pytest.mark.parametrize(("content", "cause"), [(None, "no such file"), (b"nonsense", "malformed crl")])
+def test_an_unusable_revocation_list_refuses_the_start(
+    tmp_path: Path, content: bytes | None, cause: str
+) -> None:
+    authority, listed = Authority(tmp_path), tmp_path / "list"
+    cert, key = authority.issue("member")
+    if content is not None:
+        listed.write_bytes(content)
+    config = configured(f"--cert-file={cert}", f"--key-file={key}", f"--client-crl-file={listed}")
+    with pytest.raises(BadCertificate, match=f"revocation list {listed} is unusable.*{cause}"):
+        Certificates(OsFiles(), config).serve(config.client_tls, check_address=False)
 
 
 @pytest.mark.parametrize(

@@ -151,13 +151,14 @@ def test_versions_and_suites_are_those_that_were_chosen(both: Both, authority: A
     )
 
 
-def test_an_unreadable_crl_rejects_every_client_certificate(
+def test_a_crl_that_becomes_unreadable_rejects_every_client_certificate(
     both: Both, authority: Authority, tmp_path: Path
 ) -> None:
     bad = tmp_path / "bad.crl"
-    bad.write_bytes(b"nonsense")
+    bad.write_bytes(authority.crl.read_bytes())
 
     def knocks(server: TlsServer) -> object:
+        bad.write_bytes(b"nonsense")
         assert not knock(server.port, context(authority, "good"))
         return [line["error"] for line in server.rejected(1)]
 

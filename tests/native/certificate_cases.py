@@ -478,11 +478,13 @@ OF_LIST = [extension(20, integer(2**170)), extension(35, sequence(element(0x80, 
 
 
 def revocations() -> Iterator[Case]:
-    serials = [[], [0x8100], [-0x8100], [0x81], [2], [1], [0, -5, 2**400], [7, 7, 0x8100]]
+    serials = [[], [0x8100], [-0x8100], [0x81], [0, -5, 2**400], [7, 7, 0x8100]]
     for listed, end in product(serials, (b"", b"\n", b"\r\n# end\0")):
         yield case(f"revoked {listed}, then {end!r}", revocations=revocation_list(MID, *listed) + end)
+    for serial in (1, 2):
+        yield case(f"revoked {serial} by the root", revocations=revocation_list(ROOT, serial))
     forms: list[dict[str, Any]] = [
-        *({"version": version} for version in (b"", integer(0), integer(2))),
+        *({"version": version} for version in (integer(0), integer(2))),
         *({"times": times} for times in (drafts.EARLY, drafts.EARLY * 2, drafts.LATE * 2, b"", time("x"))),
         *({"of_entries": [each]} for each in (REASON, extension(21, NULL), extension("1.2.3", b"", TRUE))),
         *(
@@ -491,7 +493,7 @@ def revocations() -> Iterator[Case]:
         ),
     ]
     for form, serial in product(forms, (7, 0x8100)):
-        yield case(f"revoked {serial} with {form}", revocations=revocation_list(ROOT, serial, **form))
+        yield case(f"revoked {serial} with {form}", revocations=revocation_list(MID, serial, **form))
     other, own = revocation_list(ROOT, 7), revocation_list(MID, 0x8100)
     for title, file in {"empty": b"", "cut": other[:-1], "indented": b" " + other, "two": other * 2}.items():
         yield case(f"a file of lists, {title}", revocations=file)

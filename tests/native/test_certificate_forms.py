@@ -11,15 +11,16 @@ import ssl
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pyetcd._native import ClientTls, Tls
-from tests.native.drafts import Draft, Signer, revocation_list
+from tests.native.drafts import Draft, Signer, extension, revocation_list, sequence
 from tests.native.wire_harness import Harness, Seen, listen_tcp, serving, until
 from tests.support.certificates import (
     BOTH,
@@ -350,6 +351,39 @@ def test_no_revocation_list_of_a_file_is_skipped(
     tls = ClientTls(ca=ROOT.pem, cert=shown.pem, key=shown.key_pem)
     client.server.dial(f"localhost:{port}", "GET", "/", [], tls=tls)
     assert told(server, 1).endswith(cause)
+
+
+def issuer(*attributes: tuple[x509.ObjectIdentifier, str]) -> Draft:
+    name = x509.Name([x509.NameAttribute(*attribute) for attribute in attributes])
+    return Draft(name.public_bytes(), Signer(ROOT.key))
+
+
+NAME, COMPANY = NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME
+OF_ANOTHER_ISSUER = extension(29, sequence())
+LISTS: dict[str, tuple[Draft, dict[str, Any], bool]] = {  # the issuer, the form, and whether the list applies
+    "its own": (issuer((NAME, "root")), {}, True),
+    "its own of version 1": (issuer((NAME, "root")), {"version": b""}, True),
+    "its name in another form": (issuer((COMPANY, "more"), (NAME, "Root")), {}, True),
+    "another's": (issuer((NAME, "other")), {}, False),
+    "another's of version 1": (issuer((NAME, "other")), {"version": b""}, False),
+    "an indirect one": (issuer((NAME, "other")), {"of_entries": [OF_ANOTHER_ISSUER]}, True),
+}
+
+
+@pytest.mark.parametrize("whose", LISTS)
+def test_a_revocation_list_applies_to_the_certificates_of_its_issuer(
+    server: Harness, client: Harness, tmp_path: Path, whose: str
+) -> None:
+    by, form, applies = LISTS[whose]
+    shown, listed = issue(Form(hosts=HOSTS, serial=4), ROOT), tmp_path / "revoked.crl"
+    listed.write_bytes(revocation_list(by, 4, **form))
+    port = listen_tcp(server.server, 0, Tls(shown.pem, shown.key_pem, ROOT.pem, crl_file=str(listed)))
+    tls = ClientTls(ca=ROOT.pem, cert=shown.pem, key=shown.key_pem)
+    client.server.dial(f"localhost:{port}", "GET", "/", [], tls=tls)
+    if applies:
+        assert told(server, 1).endswith(b"serial 04 revoked")
+    else:
+        assert client.wait("RESPONSE")
 
 
 def test_reading_a_certificate_takes_no_step_for_each_pair_of_extensions() -> None:

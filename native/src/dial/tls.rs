@@ -1,6 +1,5 @@
 //! Configures TLS for outgoing connections and verifies their servers.
 
-use std::collections::HashSet;
 use std::future::pending;
 use std::io;
 use std::net::Ipv4Addr;
@@ -22,15 +21,15 @@ use tokio_rustls::client::TlsStream;
 use super::Target;
 use crate::crypto::{Choice, identity};
 use crate::error_text::words;
-use crate::x509::{Allowed, Trusted, Usage, authorities, check_not_revoked, handshake_checks, revoked};
+use crate::x509::{Allowed, RevocationList, Trusted, Usage, authorities, check_not_revoked, handshake_checks, revoked};
 
 pub struct DialTls {
     config: Arc<ClientConfig>,
     verifier: ServerVerifier,
     /// The name to verify instead of the target's host.
     server_name: Option<String>,
-    /// The revoked serial numbers, or why their list is unusable. Then it refuses new connections, and closes none.
-    revoked: Result<HashSet<Vec<u8>>, String>,
+    /// The revocation lists, or why their file is unusable. Then it refuses new connections, and closes none.
+    revoked: Result<Vec<RevocationList>, String>,
 }
 
 pub struct TlsOptions<'a> {
@@ -69,7 +68,7 @@ impl TlsOptions<'_> {
         };
         config.alpn_protocols = self.protocols.iter().map(|protocol| protocol.to_vec()).collect();
         let server_name = self.server_name.map(str::to_owned);
-        Ok(DialTls { config: Arc::new(config), verifier, server_name, revoked: Ok(HashSet::new()) })
+        Ok(DialTls { config: Arc::new(config), verifier, server_name, revoked: Ok(Vec::new()) })
     }
 }
 

@@ -26,6 +26,7 @@ pub use handover::queues::{
     CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, OPEN, PANICKED, REJECTED, RESPONSE, UNARY, WRITABLE,
 };
 pub use transport::tls::Tls;
+pub use transport::tls::revocation_file::check_revocation_file;
 
 use std::net::IpAddr;
 use std::os::fd::{FromRawFd, OwnedFd};

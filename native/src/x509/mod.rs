@@ -23,7 +23,7 @@ pub use chains::{Trusted, Usage, certificate_words, check_handshake};
 pub use hosts::is_host_name;
 pub use layout::EcPrivateKey;
 pub use public_key::{KeyKind, RSA_BITS_MIN};
-pub use revocations::{check_not_revoked, revoked};
+pub use revocations::{RevocationList, check_not_revoked, revoked};
 
 /// Bytes as Go prints a number in hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {

@@ -23,6 +23,13 @@ pub fn last_common_name(name: Tlv<'_>) -> Parsed<Option<String>> {
     Ok(last)
 }
 
+/// The attributes of a subject or issuer, with their values in lower case and with single spaces.
+pub fn folded_attributes(name: Tlv<'_>) -> Parsed<Vec<(ObjectIdentifier, String)>> {
+    let fold = |text: String| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" ");
+    let attributes = name.parse::<Name<'_>>()?.flat_map(|attributes| attributes.0);
+    attributes.map(|attribute| Ok((attribute.id.0, fold(text(attribute.value)?)))).collect()
+}
+
 /// An attribute's value may name a user, so decoding must never be lossy.
 fn text(value: Tlv<'_>) -> Parsed<String> {
     match value.tag() {

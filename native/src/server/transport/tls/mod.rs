@@ -10,7 +10,7 @@
 mod address;
 pub mod hello;
 mod reverse_names;
-mod revocation_file;
+pub mod revocation_file;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

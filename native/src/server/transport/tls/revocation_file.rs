@@ -1,17 +1,19 @@
 //! Caches a revocation list and reloads it when its file changes. A change applies from the next handshake on.
 
-use std::collections::HashSet;
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use crate::error_text::words;
-use crate::x509::revoked;
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
 
-/// The revoked serial numbers, or the error from reading them. An error rejects every client that has a certificate.
-pub type Listed = Result<HashSet<Vec<u8>>, String>;
+use crate::error_text::words;
+use crate::x509::{RevocationList, revoked};
+
+/// The revocation lists, or the error from reading them. An error rejects every client that has a certificate.
+pub type Listed = Result<Vec<RevocationList>, String>;
 
 /// File timestamps are coarse. A file younger than this could change again and keep its timestamp.
 const SETTLED: Duration = Duration::from_secs(1);
@@ -45,6 +47,15 @@ impl RevocationFile {
             *held = read(&self.path);
         }
         held.1.clone()
+    }
+}
+
+/// Raise ValueError unless the file holds usable revocation lists.
+#[pyfunction]
+pub fn check_revocation_file(path: &str) -> PyResult<()> {
+    match RevocationFile::open(path).held().as_ref() {
+        Ok(_) => Ok(()),
+        Err(why) => Err(PyValueError::new_err(why.clone())),
     }
 }
 

@@ -8,7 +8,7 @@ Rules that hold here:
   other side's certificate is now revoked, or its CA removed.
 * If the files do not match (a new certificate whose key has yet to arrive), a warning is logged and the old
   ones stay in use. That holds up neither a revocation nor the removal of a CA.
-* As in etcd, an unreadable revocation list rejects every client that has a certificate.
+* An unusable revocation list fails the start. Later, as in etcd, it rejects every client with a certificate.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from typing import Final
 
+from pyetcd import _native
 from pyetcd._native import FAILURES, ClientTls, Tls
 from pyetcd.base import logs
 from pyetcd.base.gotext import os_error
@@ -126,6 +127,7 @@ class Certificates:
 
         held = _contents(self._files, _paths(side))
         tls = load(())
+        _check_revocations(side)
 
         def reload() -> None:
             try:
@@ -254,6 +256,17 @@ def describe(side: TlsConfig) -> str:
         f"client-key={side.client_key_file}, trusted-ca = {side.trusted_ca_file}, "
         f"client-cert-auth = {str(side.client_cert_auth).lower()}, crl-file = {side.crl_file}"
     )
+
+
+def _check_revocations(side: TlsConfig) -> None:
+    if not side.crl_file:
+        return
+    try:
+        _native.check_revocation_file(side.crl_file)
+    except ValueError as error:
+        raise BadCertificate(
+            f"the revocation list {side.crl_file} is unusable, and would reject every certificate: {error}"
+        ) from None
 
 
 def _again(watched: _Watched) -> None:
