@@ -43,7 +43,7 @@ class Arguments:
             raise Exit(BAD_ARGS, self.surplus if isinstance(self.surplus, str) else self.surplus(args))
         if self.complaint:
             raise Exit(BAD_ARGS, self.complaint)
-        if self.most is None:
+        if self.most is None or self.surplus:
             return f"requires at least {self.least} arg(s), only received {len(args)}"
         count = self.least if self.least == self.most else f"between {self.least} and {self.most}"
         return f"accepts {count} arg(s), received {len(args)}"

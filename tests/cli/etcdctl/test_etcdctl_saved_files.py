@@ -111,7 +111,11 @@ def test_a_transaction_does_not_wait_for_its_pipe_to_close(server: Scripted) -> 
 @each_form
 def test_passwords_are_the_same_in_every_form(server: Scripted, save: Save) -> None:
     arguments = ("user", "add", "u", "--interactive=false", "--user=root", "--dial-timeout=50s")
-    assert Etcdctl(server.endpoint)(*arguments, stdin=save("nëw\nof root\n")).err == b""
+    typed = save("nëw\nof root\n")
+    if save is FORMS["trailing blanks"]:  # a login drops them, but a new password is the whole line
+        assert b"ends with a blank" in Etcdctl(server.endpoint)(*arguments, stdin=typed).err
+        typed = "nëw\n".encode() + save("of root\n")
+    assert Etcdctl(server.endpoint)(*arguments, stdin=typed).err == b""
     (_, login), (_, added) = server.asked
     assert rpc_pb2.AuthenticateRequest.FromString(login).password == "of root"
     assert rpc_pb2.AuthUserAddRequest.FromString(added).password == "nëw"

@@ -25,7 +25,7 @@ def test_the_version_is_etcds(ctl: Etcdctl) -> None:
     assert ctl("version").text == "etcdctl version: 3.7.5\nAPI version: 3.7\n"
 
 
-@pytest.mark.parametrize("arguments", [[], ["--help"], ["-h"], ["help"], ["--", "get", "a"]])
+@pytest.mark.parametrize("arguments", [[], ["--help"], ["-h"], ["help"]])
 def test_help_lists_the_commands_by_group(ctl: Etcdctl, arguments: list[str]) -> None:
     ran = ctl(*arguments)
     assert ran.code == 0

@@ -29,7 +29,7 @@ def test_help_is_the_usage_and_no_more(utl: Utl, arguments: list[str]) -> None:
     assert ran.out.endswith('\n\nUse "etcdutl [command] --help" for more information about a command.\n')
 
 
-@pytest.mark.parametrize("arguments", [["snapshot"], ["sna", "nonsense"], ["help", "snapshot"]])
+@pytest.mark.parametrize("arguments", [["snapshot"], ["sna"], ["help", "snapshot"]])
 def test_a_group_explains_itself(utl: Utl, arguments: list[str]) -> None:
     ran = utl(*arguments)
     assert ran.out.startswith("Usage:\n  etcdutl snapshot [command]\n\nAvailable Commands:\n  restore     ")

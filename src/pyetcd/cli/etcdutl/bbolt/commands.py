@@ -43,7 +43,7 @@ def bbolt() -> Command:
                     number("tx-max-size", NO_EFFECT, 65536),
                     switch("no-sync", "do not wait for the disk"),
                 ],
-                takes=exactly(1),
+                takes=Arguments(1, 1, surplus="too many arguments: name the file to make with -o"),
             ),
             Command(
                 "stats <bbolt-file> [prefix]",
