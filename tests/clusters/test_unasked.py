@@ -12,7 +12,7 @@ from urllib.request import urlopen
 import grpc
 import pytest
 
-from pyetcd.member.upkeep.auto_disarm import ROOM_SHARE
+from pyetcd.member.applying.quota import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
     AlarmMember,
     AlarmRequest,

@@ -18,7 +18,7 @@ from contextlib import suppress
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
-from pyetcd.member.upkeep.auto_disarm import ROOM_SHARE
+from pyetcd.member.applying.quota import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
     MemberListRequest,

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pyetcd.base import logs
 from pyetcd.base.gotext import decimal_size
 from pyetcd.member.applying.alarms import Alarms
-from pyetcd.member.upkeep.auto_disarm import ROOM_SHARE
+from pyetcd.member.applying.quota import ROOM_SHARE
 from pyetcd.proto.errors import FAILED_PRECONDITION, STOPPED, EtcdError
 from pyetcd.store.cluster.membership import Membership
 from pyetcd.store.storage.backend import Backend, BackendFailed

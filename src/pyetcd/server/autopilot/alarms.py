@@ -9,9 +9,9 @@ import asyncio
 
 from pyetcd.base.quorum.verdict import agreeing_with, differ
 from pyetcd.member.applying.alarms import name_of
+from pyetcd.member.applying.quota import ROOM_SHARE
 from pyetcd.member.integrity.corruption import UNREADABLE
 from pyetcd.member.member import Member
-from pyetcd.member.upkeep.auto_disarm import ROOM_SHARE
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmMember, AlarmRequest
 from pyetcd.server.autopilot.logbook import Action, Logbook
