@@ -66,9 +66,8 @@ function planCard(summary, body, signal) {
   const columns = [
     mayUndo && ["Undo", checkbox, ".narrow"],
     ["Effect", ({ kind }) => badge(...(CHANGES[kind] ?? [LEFT_OUT[kind][0], "warn"])), ".narrow"],
-    ["Key", (row) => keyLink(row.key), ".third"],
+    ["Key and its latest change", (row) => [keyLink(row.key), row.revision > 0 && h("small", `revision ${row.revision} ${row.author}`)], ".third"],
     ["Difference", differenceOf, ".wide"],
-    ["Latest change", (row) => row.revision > 0 && h("small", `revision ${row.revision} ${row.author}`), ".third"],
     ["", (row) => row.kind !== "left" && button("Diff", () => diffOf(row), { look: ".quiet" }), ".narrow"],
   ];
   const list = table(columns, [], ".events");
