@@ -124,6 +124,15 @@ IMAGINED = (
         ),
         schedule="a_forced_start_removes_a_member_that_only_its_log_knows",
     ),
+    defect(
+        "a member that a restore has raised takes its former cluster for a stranger",
+        (
+            "member/replication/incarnation_guard.py",
+            "not (is_related and own.conflicts_with(theirs))",
+            "True",
+        ),
+        schedule="a_rolling_restore_that_raises_the_cluster_id_lasts",
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

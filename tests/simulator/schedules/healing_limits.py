@@ -81,11 +81,11 @@ async def backup(stage: Stage, /) -> bytes:
     return database
 
 
-def restore(stage: Stage, machine: Machine, database: bytes, peer_url: str = "") -> None:
+def restore(stage: Stage, machine: Machine, database: bytes, peer_url: str = "", bump: int = 0) -> None:
     """Restore with the cluster's own token, and start the member."""
     wipe(machine)
     (file := machine.disk.root / "backup.db").write_bytes(database)
-    wanted = Wanted(str(file), machine.data_dir, DataDir(machine.data_dir).wal, True, 0, 0)
+    wanted = Wanted(str(file), machine.data_dir, DataDir(machine.data_dir).wal, True, 0, bump)
     initial = str(machine.settings["initial_cluster"])
     Restoration(
         OsFiles(), wanted, new_member(machine.name, peer_url or machine.peer_url, initial, "etcd-cluster")
@@ -164,13 +164,21 @@ async def machines_that_are_wiped_in_turn_found_again_once_all_are_empty(stage: 
 
 
 async def a_rolling_restore_lasts(stage: Stage) -> None:
+    await _check_rolling_restore(stage, bump=0)
+
+
+async def a_rolling_restore_that_raises_the_cluster_id_lasts(stage: Stage) -> None:
+    await _check_rolling_restore(stage, bump=1_000_000_000)
+
+
+async def _check_rolling_restore(stage: Stage, bump: int) -> None:
     database = await backup(stage)
     first, *others = stage.machines
-    restore(stage, first, database)
+    restore(stage, first, database, bump=bump)
     await ends_with(stage, first, OtherIncarnation)
     for machine in others:
         await asyncio.sleep(20.0)
-        restore(stage, machine, database)
+        restore(stage, machine, database, bump=bump)
     assert [await value_at(stage, machine) for machine in stage.machines] == [b"value"] * 3
 
 
@@ -632,6 +640,7 @@ SCHEDULES = (
     Schedule(the_leader_checks_the_token_too, settings=PILOTED),
     Schedule(machines_that_are_wiped_in_turn_found_again_once_all_are_empty, settings=PILOTED),
     Schedule(a_rolling_restore_lasts, settings=PILOTED),
+    Schedule(a_rolling_restore_that_raises_the_cluster_id_lasts),
     Schedule(a_restored_member_ends_beside_a_cluster_with_a_replaced_member, settings=PILOTED),
     Schedule(a_member_that_has_missed_a_restore_ends),
     Schedule(a_member_of_an_earlier_version_that_has_missed_a_restore_ends),
