@@ -13,13 +13,14 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from importlib import import_module, metadata, util
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, cast
 
 import pytest
 
 if TYPE_CHECKING:
+    from pyetcd.client.aio.client import AsyncClient
     from pyetcd.client.blocking.client import Client
-    from pyetcd.testing import Cluster, Server, Setting
+    from pyetcd.testing import Cluster, Server
 
 Scope = Literal["session", "package", "module", "class", "function"]
 SCOPES: Final = ("session", "package", "module", "class", "function")
@@ -58,16 +59,29 @@ def etcd_client(etcd: Server) -> Iterator[Client]:
     etcd._close_client(client)  # noqa: SLF001
 
 
+@pytest.fixture
+def etcd_async_client(etcd: Server) -> Iterator[AsyncClient]:
+    """An asyncio client of the member `etcd`. It works in whichever event loop the test runs."""
+    import asyncio
+
+    client = etcd.async_client()
+    yield client
+    # With a factory, `run` leaves the thread's event loop alone, which may belong to another plugin.
+    asyncio.run(client.close(timeout=None if etcd.running else 0), loop_factory=asyncio.new_event_loop)
+
+
 @pytest.fixture(scope=scope_of)
 def etcd_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A cluster of three members, with the same scope as `etcd`."""
-    yield from _cluster(tmp_path_factory)
+    with _cluster(tmp_path_factory) as members:
+        yield members
 
 
 @pytest.fixture(scope="session")
 def etcd_cluster_session(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A cluster of three members that all tests share."""
-    yield from _cluster(tmp_path_factory)
+    with _cluster(tmp_path_factory) as members:
+        yield members
 
 
 @pytest.fixture
@@ -77,8 +91,15 @@ def etcd_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[
         yield lambda **flags: running.enter_context(_server(tmp_path_factory, **flags))
 
 
+@pytest.fixture
+def etcd_cluster_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., Cluster]]:
+    """A function that starts a cluster with the given `size` and flags."""
+    with ExitStack() as running:
+        yield lambda **flags: running.enter_context(_cluster(tmp_path_factory, **flags))
+
+
 @contextmanager
-def _server(paths: pytest.TempPathFactory, **flags: Setting) -> Iterator[Server]:
+def _server(paths: pytest.TempPathFactory, **flags: Any) -> Iterator[Server]:
     _check_import()
     from pyetcd.testing import Server
 
@@ -88,11 +109,12 @@ def _server(paths: pytest.TempPathFactory, **flags: Setting) -> Iterator[Server]
             yield server.start()
 
 
-def _cluster(paths: pytest.TempPathFactory) -> Iterator[Cluster]:
+@contextmanager
+def _cluster(paths: pytest.TempPathFactory, **flags: Any) -> Iterator[Cluster]:
     _check_import()
     from pyetcd.testing import cluster
 
-    with _directory(paths) as directory, cluster(directory) as members:
+    with _directory(paths) as directory, cluster(directory, **flags) as members:
         yield members
 
 

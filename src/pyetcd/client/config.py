@@ -112,11 +112,16 @@ class Config:
         self.namespace = b"" if namespace is None else to_bytes(namespace, "namespace")
         self.auto_sync_interval = 0.0 if interval is None else to_seconds(interval, "auto_sync_interval")
         self.tls = _load_tls(options)
+        self.detour: Target | None = None
 
     @property
     def member_options(self) -> Options:
         """The options for a client that must stay with the endpoints that it is given."""
         return self.options | {"auto_sync_interval": None}
+
+    def divert(self, endpoint: str | None) -> None:
+        """Make all new connections to `endpoint`, until a call with None. This is for `pyetcd.testing`."""
+        self.detour = None if endpoint is None else Target(endpoint)
 
     def reload_tls(self) -> Tls | None:
         """Read the certificate files again. While they are being replaced, keep the previous settings."""

@@ -18,6 +18,7 @@ Setting = str | int | float | bool | PathLike[str] | list[str] | tuple[str, ...]
 PORT_TAKEN: Final = "address already in use"  # part of the server's error message
 PORTS_TRIED_MAX: Final = 5
 _PATH_ENDINGS: Final = ("_dir", "_file", "_path", "discovery_cert", "discovery_key", "discovery_cacert")
+_TLS_FLAGS: Final = ("cert_file", "key_file", "trusted_ca_file", "client_cert_auth", "auto_tls")
 _NAMED_OUTPUTS: Final = ("default", "stdout", "stderr", "systemd/journal")
 
 
@@ -58,8 +59,17 @@ class Addressed:
     def _choose_ports(self) -> None:
         """Pick the ports. Call it again if another process took one first."""
         client, peer = self._free_port(), self._free_port()
-        self.client_url = str(self._flags.get("listen_client_urls", f"http://127.0.0.1:{client}"))
-        self.peer_url = str(self._flags.get("listen_peer_urls", f"http://127.0.0.1:{peer}"))
+        self.client_url = str(
+            self._flags.get("listen_client_urls", f"{self._scheme('')}://127.0.0.1:{client}")
+        )
+        self.peer_url = str(
+            self._flags.get("listen_peer_urls", f"{self._scheme('peer_')}://127.0.0.1:{peer}")
+        )
+
+    def _scheme(self, side: str) -> str:
+        """Return `https` if a flag asks for TLS on that side, because an `http` URL would switch it off."""
+        values = [self._flags.get(side + name, "") for name in _TLS_FLAGS]
+        return "https" if any(value and value != "false" for value in values) else "http"
 
     def _free_port(self) -> int:
         return free_port()

@@ -5,9 +5,8 @@
 
 `pytest_pyetcd` wraps this in fixtures. To run a member inside the test's own process, use `pyetcd.embed`.
 
-`server`, `clusters`, `process` and `forking` run in the test's process, and import neither the member nor
-protobuf. `template` and `control` run in the member's process, and `channel` connects the two.
-Every wait has a deadline.
+`template` and `control` run in the member's process, and `channel` connects that to the test's. The other
+modules run in the test's process, and import neither the member nor protobuf. Every wait has a deadline.
 """
 
 from pyetcd.server.launching import Setting

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Unpack, cast
 
 from pyetcd.server.launching import Setting
 from pyetcd.testing.channel import OPENED
+from pyetcd.testing.faults import ClientFaults
 from pyetcd.testing.server import LEADER_SECONDS, START_SECONDS, Server
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from pyetcd.client.config import Options
 
 
-class Cluster(list[Server]):
+class Cluster(list[Server], ClientFaults):
     """The list of a cluster's members, with the operations that concern all of them."""
 
     def __init__(self, members: Iterable[Server]) -> None:
@@ -33,11 +34,15 @@ class Cluster(list[Server]):
         """Host and port of each member."""
         return [member.endpoint for member in self._members]
 
+    def client_options(self, **options: Unpack[Options]) -> Options:
+        """See `Server.client_options`."""
+        return self._members[0].client_options(**options)
+
     def client(self, **options: Unpack[Options]) -> Client:
         """Return a new client that fails over between all members. `close` closes it."""
         from pyetcd.client.blocking.client import connect
 
-        client = connect([each.client_url for each in self._members], **options)
+        client = connect([each.client_url for each in self._members], **self.client_options(**options))
         self._clients.callback(self._close_client, client)
         return client
 
@@ -48,7 +53,7 @@ class Cluster(list[Server]):
         """Return a new asyncio client of all members, for `async with`."""
         from pyetcd.client.aio.client import connect_async
 
-        return connect_async([each.client_url for each in self._members], **options)
+        return connect_async([each.client_url for each in self._members], **self.client_options(**options))
 
     def start(self, timeout_seconds: float = START_SECONDS) -> None:
         """Start all members that are down, and wait until they serve. Raise NotReady."""
@@ -117,13 +122,22 @@ class Cluster(list[Server]):
 
 
 @contextmanager
-def cluster(directory: str | os.PathLike[str], size: int = 3, **flags: Setting) -> Iterator[Cluster]:
+def cluster(
+    directory: str | os.PathLike[str],
+    size: int = 3,
+    *,
+    tls: bool = False,
+    users: Mapping[str, str] | None = None,
+    **flags: Setting,
+) -> Iterator[Cluster]:
     """Run a cluster of `size` members, each with its own data directory. Yield them once all serve."""
     if size < 1:
         raise ValueError(f"a cluster needs at least one member, not {size}")
     flags.setdefault("initial_election_tick_advance", False)  # that election would compete with `start`'s
     names = [f"m{number}" for number in range(size)]
-    servers = (Server(Path(directory) / name, **({"name": name} | flags)) for name in names)
+    servers = (
+        Server(Path(directory) / name, tls=tls, users=users, **({"name": name} | flags)) for name in names
+    )
     with closing(Cluster(servers)) as members:
         members.start()
         yield members

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 import weakref
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import TracebackType
@@ -17,10 +17,13 @@ from typing import TYPE_CHECKING, Final, Self, Unpack, cast
 
 from pyetcd.base.quorum import quorum_of
 from pyetcd.server.launching import Addressed, Setting, anchored, command_line, free_port
+from pyetcd.testing.access import Access
 from pyetcd.testing.channel import READY
+from pyetcd.testing.faults import ClientFaults
 from pyetcd.testing.process import NoAnswer, NotReady, Process
 
 if TYPE_CHECKING:
+    from pyetcd.client.aio.client import AsyncClient
     from pyetcd.client.blocking.client import Client
     from pyetcd.client.config import Options
 
@@ -31,22 +34,34 @@ _CONFIRM_SECONDS: Final = 1.0  # a member that takes longer to confirm its leade
 _RETRY_SECONDS: Final = 0.02
 
 
-class Server(Addressed):
+class Server(Addressed, ClientFaults):
     """One member in a subprocess.
 
     Flags are etcd's, with underscores for dashes, and override the defaults set here. `unsafe_no_fsync` is on
     by default, since test data need not survive a power cut.
+
+    With `tls`, it demands TLS and client certificates. `users` turns authentication on, and gives each name
+    the prefix that it may read and write.
     """
 
-    def __init__(self, data_dir: str | os.PathLike[str], **flags: Setting) -> None:
+    def __init__(
+        self,
+        data_dir: str | os.PathLike[str],
+        *,
+        tls: bool = False,
+        users: Mapping[str, str] | None = None,
+        **flags: Setting,
+    ) -> None:
         self._ports: Final = ExitStack()
         weakref.finalize(self, self._ports.close)
-        super().__init__(flags)
+        self._access: Final = Access(tls, users)
+        super().__init__(self._access.flags() | flags)
         self.data_dir: Final = Path(anchored(data_dir))
         self.name: Final = str(self._flags.get("name", "default"))
         self._clients: Final = ExitStack()
         self._process: Process | None = None
         self._last_log = ""
+        self._has_added_users = False
         self._members: Sequence[Server] = [self]  # all members of its cluster
         self._cut_off: Sequence[str] = ()  # the peer URLs beyond a partition
 
@@ -78,9 +93,17 @@ class Server(Addressed):
         """Return the last lines of the server's output."""
         return self._process.log() if self._process is not None else self._last_log
 
+    def client_options(self, **options: Unpack[Options]) -> Options:
+        """Return `options` with the certificates and the password that `pyetcd.connect` needs here."""
+        return self._access.options(options)
+
+    def async_client(self, **options: Unpack[Options]) -> AsyncClient:
+        """Return a new asyncio client of this member, for `async with`."""
+        return super().async_client(**self.client_options(**options))
+
     def client(self, **options: Unpack[Options]) -> Client:
         """Return a new client of this member. `close` closes it."""
-        client = super().client(**options)
+        client = super().client(**self.client_options(**options))
         self._clients.callback(self._close_client, client)
         return client
 
@@ -124,6 +147,10 @@ class Server(Addressed):
     def wait_ready(self, timeout_seconds: float = START_SECONDS) -> None:
         """Wait until the member serves. If it exits or times out, kill it and raise NotReady."""
         self._wait(READY, timeout_seconds)
+        if self._access.has_users and not self._has_added_users:
+            with self.client(timeout=timeout_seconds) as client:
+                self._access.add_users(client)
+            self._has_added_users = True
 
     def _wait(self, stage: bytes, timeout_seconds: float) -> None:
         assert self._process is not None, "it has not been started"

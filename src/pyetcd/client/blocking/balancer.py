@@ -63,7 +63,9 @@ class Endpoint:
         self.url = target.endpoint
         self.target = target
         self._config = config
-        self._channel: Channel | None = open_channel(target, config.tls, config.dial_timeout, PING_SECONDS)
+        self._channel: Channel | None = open_channel(
+            config.detour or target, config.tls, config.dial_timeout, PING_SECONDS
+        )
         self.opened_at = monotonic()
         self.has_answered = False
         self.replied_at = self.leader_changed_at = NEVER
@@ -81,7 +83,9 @@ class Endpoint:
     def channel(self) -> Channel:
         channel, config = self._channel, self._config
         if channel is None:
-            channel = open_channel(self.target, config.reload_tls(), config.dial_timeout, PING_SECONDS)
+            channel = open_channel(
+                config.detour or self.target, config.reload_tls(), config.dial_timeout, PING_SECONDS
+            )
             self._channel, self.opened_at = channel, monotonic()
         return channel
 

@@ -10,6 +10,7 @@ After a restore, it may never get there. So a silent call also makes the client 
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from time import monotonic
@@ -104,6 +105,7 @@ class Connection:
         self._held_token: str | None = None  # a member has answered no call that carries it
         self._next_token_check = self._next_idle_login = Deadline(0)
         self._cleanup_ends_at = NEVER
+        self.on_reply: Callable[[Rpc, Reply], Reply] | None = None  # lets `pyetcd.testing` lose one
         password = config.options.get("password")
         if callable(password) and not runtime.can_invoke(password):
             raise TypeError("password may be a coroutine function only with asyncio")
@@ -158,7 +160,7 @@ class Connection:
         self._resources.pop(id(resource), None)
 
     def has_other_holder(self) -> bool:
-        """Return whether a lock of this client is held that another thread has acquired."""
+        """Return whether a lock of this client is held that another thread may be using."""
         return any(getattr(each, "is_held_elsewhere", False) for each in self._adopted())
 
     def _adopted(self) -> list[Resource]:
@@ -186,7 +188,7 @@ class Connection:
             if not rpc.repeatable:
                 reply = self._refusal(endpoint, rpc.needs, deadline)
             reply = reply or self.send(endpoint, rpc, request, token, deadline)
-            response, code, text, unsent = reply
+            response, code, text, unsent = self.on_reply(rpc, reply) if self.on_reply else reply
             if response is not None:
                 return remove_prefix(namespace, rpc.path, response)
             if policy.is_transient(code, text):
