@@ -86,6 +86,11 @@ nav:
       - Installing: python/install.md
       - Mirrors, registrations: python/mirrors.md
       - Leases, locks, elections: python/locks.md
+      - A work queue: python/queues.md
+      - Running as the leader: python/leaders.md
+      - Shards: python/shards.md
+      - Applying once, counters: python/once.md
+      - Typed settings: python/settings.md
       - Connections: python/connections.md
       - Administration: python/administration.md
       - Tests and embedding: embedding.md

@@ -40,6 +40,8 @@ SECTIONS = {
     "Conditions and operations in `pyetcd.client.txn`": [getattr(txn, name) for name in _BUILDERS.split()],
     "Watches and mirrors": [pyetcd.Watch, pyetcd.Mirror, pyetcd.MirrorSnapshot, pyetcd.Changes],
     "Leases and locks": [pyetcd.Lease, pyetcd.Lock, pyetcd.Semaphore, pyetcd.Election, pyetcd.Registration],
+    "Acquisitions": [pyetcd.Acquisition, pyetcd.Slot, pyetcd.Leadership],
+    "Recipes": [pyetcd.Queue, pyetcd.Job, pyetcd.Shards, pyetcd.Shard, pyetcd.Counter, pyetcd.Settings],
     "Administration": [leases.Leases, admin.Cluster, admin.Maintenance, admin.Auth],
     "Results": [each for each in _EXPORTED if issubclass(each, tuple)],
     "Errors": [each for each in _EXPORTED if issubclass(each, Exception)],

@@ -8,27 +8,42 @@ programs start without them.
 # The names by their module in `pyetcd.client`. scripts/export_stub.py lists them for type checkers.
 _EXPORTS = {
     "admin_results": ("Alarm", "KvHash", "LeaseInfo", "Member", "Permission", "Status"),
+    "aio.acquisition": ("AsyncAcquisition",),
     "aio.client": ("AsyncClient", "connect_async"),
+    "aio.counter": ("AsyncCounter",),
+    "aio.election": ("AsyncElection", "AsyncLeadership"),
     "aio.leases": ("AsyncLease",),
-    "aio.locks": ("AsyncElection", "AsyncLock"),
+    "aio.locks": ("AsyncLock",),
     "aio.mirror": ("AsyncMirror",),
     "aio.mirror_state": ("AsyncChanges",),
+    "aio.queue_job": ("AsyncJob",),
     "aio.registration": ("AsyncRegistration",),
-    "aio.semaphore": ("AsyncSemaphore",),
+    "aio.semaphore": ("AsyncSemaphore", "AsyncSlot"),
+    "aio.settings": ("AsyncSettings",),
+    "aio.shards": ("AsyncShard", "AsyncShards"),
     "aio.transaction": ("AsyncTransaction",),
     "aio.watch": ("AsyncWatch",),
+    "aio.work_queue": ("AsyncQueue",),
+    "blocking.acquisition": ("Acquisition",),
     "blocking.client": ("Client", "connect"),
+    "blocking.counter": ("Counter",),
+    "blocking.election": ("Election", "Leadership"),
     "blocking.leases": ("Lease",),
-    "blocking.locks": ("Election", "Lock"),
+    "blocking.locks": ("Lock",),
     "blocking.mirror": ("Mirror",),
     "blocking.mirror_state": ("Changes",),
+    "blocking.queue_job": ("Job",),
     "blocking.registration": ("Registration",),
-    "blocking.semaphore": ("Semaphore",),
+    "blocking.semaphore": ("Semaphore", "Slot"),
+    "blocking.settings": ("Settings",),
+    "blocking.shards": ("Shard", "Shards"),
     "blocking.transaction": ("Transaction",),
     "blocking.watch": ("Watch",),
+    "blocking.work_queue": ("Queue",),
     "config": ("Options",),
     "errors": (
         "AuthenticationFailed",
+        "BadSetting",
         "Cancelled",
         "ClientClosed",
         "ClusterChanged",
@@ -49,16 +64,31 @@ _EXPORTS = {
         "Unavailable",
     ),
     "mirrored": ("MirrorSnapshot",),
+    "queue_keys": ("FailedJob",),
     "results": ("Change", "DeleteResult", "Event", "KeyValue", "PutResult", "RangeResult"),
-    "txn": ("Txn", "TxnResult"),
+    "txn": (
+        "Txn",
+        "TxnResult",
+        "create_revision",
+        "delete",
+        "exists",
+        "get",
+        "lease_id",
+        "missing",
+        "mod_revision",
+        "put",
+        "value",
+        "version",
+        "when",
+    ),
 }
 
 
 def __getattr__(name: str) -> object:
     if name == "__version__":
-        from importlib.metadata import version
+        from importlib import metadata
 
-        return version("pyetcd")
+        return metadata.version("pyetcd")
     for module, names in _EXPORTS.items():
         if name in names:
             path = f"pyetcd.client.{module}"

@@ -44,9 +44,10 @@ def main(url, unpatched, moment):
     assert shared.held
     shared.release()
 
-    pool.apply(shared.acquire)  # its background work must go on while that thread is idle
-    gevent.spawn(lambda: client.delete(shared.key))
-    assert gevent.spawn(shared.wait_lost, PATIENCE).get()
+    # Its background work must go on while that thread is idle.
+    acquisition = pool.apply(lambda: shared.acquire() and shared.acquisition)
+    gevent.spawn(lambda: client.delete(acquisition.key))
+    assert gevent.spawn(acquisition.wait_lost, PATIENCE).get()
     print("done")
 
 

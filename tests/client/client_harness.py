@@ -4,11 +4,16 @@ import asyncio
 import inspect
 import shutil
 import threading
+from concurrent.futures import Future
 from contextlib import contextmanager
+from functools import partial
+from weakref import WeakKeyDictionary
 
 import pytest
 
 import pyetcd
+from pyetcd.client.aio import runtime
+from pyetcd.testing.faults import ClientFaults
 from tests.interop.servers import Etcd, RealEtcd
 from tests.support.ports import free_port
 from tests.support.relay import Relay
@@ -47,6 +52,34 @@ def background_loop():
     assert not unnoticed
 
 
+_tasks_of_thread = threading.local()
+
+
+def _in_task_of_thread(loop, call):
+    """Run a coroutine function in the task that stands for this thread, since a lock knows its callers."""
+
+    async def serve(calls):
+        while True:
+            call, outcome = await calls.get()
+            try:
+                outcome.set_result(await call())
+            except Exception as error:
+                outcome.set_exception(error)
+            except BaseException:
+                outcome.cancel()
+                raise
+            del call, outcome
+
+    served = vars(_tasks_of_thread).setdefault("served", WeakKeyDictionary())
+    if loop not in served:
+        served[loop] = asyncio.Queue()
+        loop.call_soon_threadsafe(
+            lambda calls=served[loop]: runtime.spawn(partial(serve, calls), "test-thread")
+        )
+    loop.call_soon_threadsafe(served[loop].put_nowait, (call, outcome := Future()))
+    return outcome.result()
+
+
 class Driven:
     """Gives an object of the asyncio client the interface of its blocking twin."""
 
@@ -62,7 +95,7 @@ class Driven:
             result = function(*args, **options)
             return await result if inspect.isawaitable(result) else result
 
-        result = asyncio.run_coroutine_threadsafe(run(), self._loop).result()
+        result = _in_task_of_thread(self._loop, run)
         return tuple(map(self._wrap, result)) if type(result) is tuple else self._wrap(result)
 
     def _wrap(self, value):
@@ -138,6 +171,50 @@ class FaultyEndpoint(Relay):
         if self.silent:
             return False
         return is_request or connection not in self.muted
+
+
+class Faults(ClientFaults):
+    """The fixtures' faults of one client, for any server and also for a `Driven` client."""
+
+    def __init__(self, server):
+        self._server = server
+
+    def client(self, **options):
+        return pyetcd.connect(self._server.client_url, timeout=PATIENCE)
+
+    def cut_off(self, client):
+        super().cut_off(_undriven(client))
+
+    def reconnect(self, client):
+        super().reconnect(_undriven(client))
+
+    def lose_next_answer(self, client, *, after=0):
+        super().lose_next_answer(_undriven(client), after=after)
+
+
+def _undriven(client):
+    return client._target if isinstance(client, Driven) else client
+
+
+class Witness:
+    """Knows, without asking etcd, who works on what. It notes each overlap."""
+
+    def __init__(self):
+        self.working, self.begun, self.overlaps = {}, [], []
+
+    @contextmanager
+    def at_work(self, subject, worker):
+        mark = [worker]
+        if (first := self.working.setdefault(subject, mark)) is not mark:
+            self.overlaps.append((subject, first[0], worker))
+        self.begun.append((subject, worker))
+        try:
+            yield
+        finally:
+            self.working.pop(subject, None)
+
+    def workers(self):
+        return {subject: worker for subject, (worker,) in self.working.copy().items()}
 
 
 def prefer(client, url):

@@ -12,6 +12,7 @@ import threading
 import time
 import traceback
 from contextlib import suppress
+from dataclasses import make_dataclass
 from functools import partial
 
 import pyetcd
@@ -67,7 +68,7 @@ def a_child_uses_the_client_but_not_its_parents_lock(endpoint):
 
     busy = threading.Thread(target=keep_busy, daemon=True)
     busy.start()
-    with client.lock("job", ttl=LONG) as lock:
+    with (lock := client.lock("job", ttl=LONG)):
         for version in range(1, 6):
             in_child(child)
             assert next(watch).kv.version == version
@@ -96,6 +97,20 @@ def a_child_has_a_current_mirror_but_not_its_parents_registration(endpoint):
     client.register("until the exit", "v", ttl=LONG)
     (warning,) = log.buffer
     assert "do not run in forked processes" in warning.getMessage()
+
+
+def a_child_follows_its_parents_settings(endpoint):
+    client = pyetcd.connect(endpoint, timeout=60)
+    settings = client.settings("", make_dataclass("Flags", [("limit", int, 0)]))
+    assert settings.wait_revision(client.put("limit", "1").revision)
+
+    def child():
+        for value, limit in (("bad", 1), ("2", 2)):
+            assert settings.wait_revision(client.put("limit", value).revision)
+            assert settings.current.limit == limit
+
+    in_child(child)
+    client.delete("limit")
 
 
 def a_child_finishes_the_change_that_its_parent_was_applying(endpoint):
@@ -320,7 +335,7 @@ def exit_beside_a_holder(endpoint):
 
     sys.client = pyetcd.connect(endpoint, timeout=60)
     sys.lock = sys.client.lock("ended", ttl=LONG)
-    worker = threading.Thread(target=lambda: sys.lock.wait_lost(), daemon=True)
+    worker = threading.Thread(target=time.sleep, args=(LONG,), daemon=True)
     ended = threading.Thread(target=lambda: (sys.lock.acquire(), worker.start()))
     ended.start()
     ended.join()

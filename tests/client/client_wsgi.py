@@ -1,7 +1,7 @@
 """A web application whose master has a lease, a lock and a watch before it forks its workers.
 
 By default uWSGI forks without the GIL, and a worker hangs at its birth if a thread of the master had it. With
-`CLIENT_MASTER_SLEEPS`, the master therefore has only the lease, whose thread sleeps throughout the test.
+`CLIENT_MASTER_SLEEPS`, the master therefore has only the lease, whose threads sleep throughout the test.
 """
 
 import json
@@ -19,7 +19,7 @@ client.put("master/service", "up", lease=lease)
 lock, watch = client.lock("master/lock", ttl=LONG), None
 if os.environ["CLIENT_MASTER_SLEEPS"]:
     client.put("master/lock/holder", "", lease=lease)
-    while not any(frame.f_code.co_qualname == "_Inbox.get" for frame in sys._current_frames().values()):
+    while sum(frame.f_code.co_qualname == "_Inbox.get" for frame in sys._current_frames().values()) < 2:
         time.sleep(0.01)
 else:
     lock.acquire()

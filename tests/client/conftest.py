@@ -5,14 +5,16 @@ The blocking client is generated from the other, so the two remaining pairs run 
 """
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from importlib.resources import files
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import pyetcd
-from tests.client.client_harness import PATIENCE, Driven, FaultyEndpoint, background_loop
+from tests.client.client_harness import PATIENCE, Driven, Faults, FaultyEndpoint, Witness, background_loop
 from tests.go_programs import go_program
 from tests.interop.servers import Etcd, RealEtcd
 
@@ -77,6 +79,35 @@ def other(server):
 @pytest.fixture
 def client(server, other, connect):
     return connect(server.client_url)
+
+
+@pytest.fixture
+def faults(server):
+    return Faults(server)
+
+
+@pytest.fixture
+def witness():
+    witness = Witness()
+    yield witness
+    assert witness.overlaps == []
+
+
+@pytest.fixture
+def running(server, other):
+    """Runs in a thread the recipe that `make` gets from a new client, until the test ends."""
+    with ExitStack() as stack:
+        pool = stack.enter_context(ThreadPoolExecutor(16))
+
+        def run(make, work):
+            client = stack.enter_context(pyetcd.connect(server.client_url, timeout=PATIENCE))
+            recipe = make(client)
+            outcome = pool.submit(recipe.run, work)
+            stack.callback(outcome.exception, PATIENCE)
+            stack.callback(recipe.stop)
+            return SimpleNamespace(client=client, stop=recipe.stop, outcome=outcome)
+
+        yield run
 
 
 @pytest.fixture

@@ -206,9 +206,14 @@ def test_what_was_returned_stays_without_a_reference_and_under_inspection(server
     with ExitStack() as stack, other.lock("block", ttl=LONG) as in_block:
         by_hand = other.lock("by hand", ttl=LONG)
         assert hasattr(by_hand, "__exit__")
-        for lock in (by_hand.__enter__(), in_block, stack.enter_context(other.lock("stack", ttl=LONG))):
+        for lock in (
+            by_hand.__enter__(),
+            by_hand,
+            in_block,
+            stack.enter_context(other.lock("stack", ttl=LONG)),
+        ):
             inspect.getmembers(lock)
-        del by_hand
+        del by_hand, lock
         gc.collect()
         leases = [each for each in other._connection._adopted() if isinstance(each, pyetcd.Lease)]
         assert (other.count(), len([*filter(is_running, leases)])) == (6, 6)

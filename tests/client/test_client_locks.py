@@ -6,6 +6,7 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from importlib.resources import files
 
 import pytest
@@ -86,7 +87,7 @@ def test_holders_take_turns_with_growing_revisions(client, shared):
 
 
 def test_a_block_is_not_entered_without_the_lock(client, other):
-    with other.lock("job", ttl=LONG) as held:
+    with (held := other.lock("job", ttl=LONG)):
         lock = client.lock("job", ttl=LONG, timeout=0.05)
         with pytest.raises(pyetcd.LockTimeout), lock:
             pytest.fail("entered")
@@ -177,12 +178,12 @@ def test_an_observer_follows_an_election(client, other):
     rival = other.election("boss", "b", ttl=LONG)
     with ThreadPoolExecutor() as pool, client.election("boss", "a", ttl=LONG) as election:
         assert next(leaders).text == "a"
-        pool.submit(rival.campaign)
+        term = pool.submit(lambda: rival.campaign() and rival.acquisition)
         until(lambda: other.count("boss/") == 2)
         election.proclaim("a2")
         assert next(leaders).text == rival.leader().text == "a2"
     assert next(leaders).text == "b"
-    rival.resign()
+    term.result().resign()
     assert next(leaders) is None
 
 
@@ -240,26 +241,30 @@ def test_the_blocking_client_refuses_a_callback_that_it_cannot_await(other):
 
 @only_pyetcd
 def test_a_deposed_leader_can_campaign_from_its_callback_and_resign_later(other):
-    won = queue.Queue()
-    election = other.election("boss", ttl=LONG, on_lost=lambda _: won.put(election.campaign(PATIENCE)))
-    election = election.on_behalf_of("service")
-    revision = election.campaign()
+    def campaign(_=None):
+        election.campaign(PATIENCE)
+        won.put(election.acquisition)
+
+    won, election = queue.Queue(), other.election("boss", ttl=LONG, on_lost=campaign)
+    campaign()
+    term = won.get()
     for _ in range(2):
-        other.delete(election.key)
-        assert revision < (revision := won.get(timeout=PATIENCE)) == election.revision
-    election.resign()
+        other.delete(term.key)
+        former, term = term, won.get(timeout=PATIENCE)
+        assert former.revision < term.revision
+    term.resign()
     assert other.count() == 0
 
 
 @only_pyetcd
 def test_a_deposed_leader_can_campaign_from_any_task(client, other):
-    election = client.election("boss", ttl=LONG).on_behalf_of("service")
+    election = client.election("boss", ttl=LONG)
     first = election.campaign()
     other.delete(election.key)
     assert election.wait_lost(PATIENCE)
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor(1) as pool:
         assert pool.submit(election.campaign, PATIENCE).result() > first
-    election.resign()
+        pool.submit(election.resign).result()
     assert other.count() == 0
 
 
@@ -336,7 +341,78 @@ def test_a_holder_does_not_wait_for_the_key_that_it_left_in_an_outage(relay, con
     lock.release()
     assert other.count() == 1
     client.config.timeout, relay.down = PATIENCE, False
-    assert lock.try_acquire()
+    assert client.lock("job", ttl=LONG).try_acquire()
+
+
+@only_pyetcd
+def test_a_key_that_was_left_in_an_outage_goes_however_long_that_lasts(relay, connect, other):
+    client = connect(relay.url)
+    with client.lock("job", ttl=LONG):
+        client.config.timeout = 0.02
+        relay.cut(down=True)
+    attempts = relay.accepted
+    until(lambda: relay.accepted > attempts + 2)
+    time.sleep(5 * client.config.timeout)
+    client.config.timeout, relay.down = PATIENCE, False
+    until(lambda: other.count() == 0)
+
+
+def test_a_key_without_a_lease_is_named_and_never_skipped(client, other):
+    other.put("orders/42/status", "paid")
+    election = client.election("orders/42", ttl=LONG)
+    for call in (election.campaign, election.try_acquire, election.leader, lambda: next(election.observe())):
+        with pytest.raises(pyetcd.Conflict, match="the key 'orders/42/status' has no lease") as raised:
+            call()
+        assert (raised.value.retryable, other.count()) == (False, 1)
+
+
+def test_a_waiter_is_told_when_the_holders_key_loses_its_lease(client, other):
+    with ThreadPoolExecutor() as pool, other.lock("job", ttl=LONG) as held:
+        waiting = pool.submit(client.lock("job", ttl=LONG).acquire)
+        until(lambda: other.count() == 2)
+        other.put(held.key, "edited by hand")
+        assert held.key.decode() in str(waiting.exception(PATIENCE))
+
+
+@only_pyetcd
+def test_many_locks_share_the_threads_of_one_and_each_hears_of_its_loss(other):
+    def threads():
+        return len(set(threading.enumerate()) - before)
+
+    before, losses = set(threading.enumerate()), queue.Queue()
+    locks = [other.lock(f"job{number}", ttl=LONG, on_lost=losses.put) for number in range(64)]
+    for lock in locks:
+        lock.acquire()
+    until(lambda: threads() <= 5)  # two workers, the clock's worker, and two for the watches
+    other.delete(locks[10].key)
+    assert "'job10' is lost" in str(losses.get(timeout=PATIENCE))
+    assert sum(lock.held for lock in locks) == 63
+
+
+@only_pyetcd
+def test_all_leases_report_their_expiry_while_the_workers_wait_for_the_cluster(connect, relay, other):
+    client, losses = connect(relay.url), queue.Queue()
+    for _ in range(20):
+        client.lease(1, on_lost=losses.put)
+    relay.silent = True
+    assert all("not renewed within its TTL" in str(losses.get(timeout=PATIENCE)) for _ in range(20))
+    relay.silent = False
+    relay.cut()
+
+
+def test_a_write_with_a_ttl_leaves_a_lease_only_if_it_is_applied(client, other):
+    def conflict_once(transaction):
+        transaction.put("t", "v", ttl=timedelta(hours=1))
+        if transaction.get("seen") is None:
+            other.put("seen", "")
+
+    before = set(other.leases.ids())
+    with pytest.raises(pyetcd.InvalidRequest):
+        client.put("k", "v" * 1_600_000, ttl=LONG)
+    assert [client.create("k", "v", ttl=timedelta(seconds=599.5)) for _ in range(2)] == [True, False]
+    other.transact(conflict_once)
+    leases = {other.get(key).lease: ttl for key, ttl in (("k", 600), ("t", 3600))}
+    assert {each: other.leases.info(each).granted_ttl for each in set(other.leases.ids()) - before} == leases
 
 
 @only_pyetcd
@@ -345,5 +421,5 @@ def test_closing_the_client_is_no_loss_to_report(other):
     lease = other.lease(LONG, on_lost=losses.append)
     other.lock("job", ttl=LONG, on_lost=losses.append).acquire()
     other.close()
-    until(lambda: not any(each.name == "pyetcd-lease" for each in set(threading.enumerate()) - before))
+    until(lambda: not any(each.name == "pyetcd-expiries" for each in set(threading.enumerate()) - before))
     assert (losses, lease.lost) == ([], True)

@@ -73,7 +73,7 @@ def test_a_lease_shows_only_the_keys_inside(connect, server, other):
 
 def test_the_recipes_stay_inside(inside, other):
     with (
-        inside.lock("job", ttl=LONG) as lock,
+        (lock := inside.lock("job", ttl=LONG)),
         inside.semaphore("pool", 2, ttl=LONG) as semaphore,
         inside.election("boss", "a", ttl=LONG) as election,
         inside.register("k", "v", ttl=LONG),

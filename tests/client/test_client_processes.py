@@ -32,6 +32,7 @@ def python(*arguments):
         "a_channel_reconnects_after_a_fork",
         "a_child_uses_the_client_but_not_its_parents_lock",
         "a_child_has_a_current_mirror_but_not_its_parents_registration",
+        "a_child_follows_its_parents_settings",
         "a_child_finishes_the_change_that_its_parent_was_applying",
         "a_fork_from_c_is_noticed_by_whatever_is_used_first",
         "an_async_client_moves_between_loops_and_processes",

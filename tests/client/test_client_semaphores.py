@@ -18,22 +18,24 @@ LONG = 600
 
 
 def test_waiters_follow_in_order_whichever_holder_leaves(client, other):
-    a, b, c, d, e = (
-        client.semaphore("pool", 2, holder=name, ttl=LONG).on_behalf_of(name) for name in "abcde"
-    )
-    assert [each.try_acquire() for each in (a, b, c)] == [True, True, False]
+    def take(name):
+        semaphore = client.semaphore("pool", 2, holder=name, ttl=LONG)
+        semaphore.acquire(PATIENCE)
+        return semaphore.acquisition
+
+    slots = {name: take(name) for name in "ab"}
     with pytest.raises(pyetcd.LockTimeout, match="semaphore 'pool' was not acquired"):
-        c.acquire(0.01)
+        client.semaphore("pool", 2, ttl=LONG).acquire(0.01)
     with ThreadPoolExecutor() as pool:
         waits = []
-        for each in (c, d, e):
-            waits.append(pool.submit(each.acquire, PATIENCE))
+        for name in "cde":
+            waits.append(pool.submit(take, name))
             until(lambda: other.count("pool/") == 2 + len(waits))
-        for leaving, names in ((b, "ac"), (a, "cd"), (d, "ce")):
-            leaving.release()
-            waits.pop(0).result()
-            assert "".join(item.text for item in a.holders()) == names
-            assert [each.held for each in (a, b, c, d, e)] == [name in names for name in "abcde"]
+        for leaving, names in (("b", "ac"), ("a", "cd"), ("d", "ce")):
+            slots[leaving].release()
+            slots[names[1]] = waits.pop(0).result()
+            assert "".join(item.text for item in slots["a"].holders()) == names
+            assert "".join(name for name, slot in slots.items() if slot.held) == names
 
 
 def test_another_size_is_refused_until_the_last_user_has_left(client, other):
@@ -73,7 +75,7 @@ def test_a_place_whose_answer_was_lost_is_recognized(connect, relay, other):
 @only_pyetcd
 def test_a_waiter_notices_a_release_that_a_restore_has_hidden(connect, relay, other, server, tmp_path):
     for holder in "01":
-        other.put(f"pool/semaphore-2/{holder}", "")
+        other.put(f"pool/semaphore-2/{holder}", "", ttl=LONG)
     with ThreadPoolExecutor() as pool:
         waiter = connect(relay.url).semaphore("pool", 2, ttl=LONG)
         waiting = pool.submit(waiter.acquire, PATIENCE)
@@ -113,13 +115,14 @@ def test_threads_that_share_an_object_get_all_its_places_and_no_more(other):
 
 
 @only_pyetcd
-def test_one_may_acquire_places_that_others_release_by_name(client, other):
+def test_one_may_acquire_places_that_others_release(client, other):
     semaphore = client.semaphore("pool", 8, ttl=LONG)
-    assert [semaphore.on_behalf_of(job).try_acquire() for job in range(9)] == [True] * 8 + [False]
+    slots = [semaphore.acquisition for _ in range(9) if semaphore.try_acquire()]
+    assert len({slot.key for slot in slots}) == len(slots) == 8
     with ThreadPoolExecutor(8) as pool:
-        with pytest.raises(RuntimeError, match="several users"):
+        with pytest.raises(RuntimeError, match="`acquisition`"):
             pool.submit(semaphore.release).result()
-        list(pool.map(lambda job: semaphore.on_behalf_of(job).release(), range(8)))
+        list(pool.map(lambda slot: slot.release(), slots))
     assert other.count() == 0
     with pytest.raises(RuntimeError, match="not acquired"):
         semaphore.release()
@@ -155,7 +158,7 @@ def test_only_the_task_whose_place_is_lost_is_told(server, other):
             semaphore, together = client.semaphore("pool", 2, ttl=LONG), asyncio.Barrier(3)
             both = asyncio.gather(work(True), work(False), return_exceptions=True)
             await together.wait()
-            with pytest.raises(RuntimeError, match="several users"):
+            with pytest.raises(RuntimeError, match="not acquired by this thread or task"):
                 semaphore.check()
             await together.wait()
             lost, kept = await both

@@ -4,8 +4,9 @@ import asyncio
 import gc
 import inspect
 import threading
+import weakref
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import ExitStack, suppress
 from unittest import mock
 
 import pytest
@@ -65,15 +66,112 @@ def test_a_stack_leaves_the_place_of_a_statement_alone(other, elsewhere, enters_
     assert not keys(other)
 
 
+@each_kind
+def test_an_acquisition_means_the_same_in_any_thread_and_never_a_later_one(client, other, kind):
+    lock = shared(client, kind)
+    revision = lock.acquire()
+    first = lock.acquisition
+    assert in_new_thread(lambda: (first.held, first.revision, first.holder().key)) == (
+        True,
+        revision,
+        lock.key,
+    )
+    assert in_new_thread(lambda: other.txn(when(first.guard).then(put("k", "v", lease=first.lease))))
+    in_new_thread(first.release)
+    assert (keys(other), lock.held, first.wait_lost()) == (set(), False, False)
+    with lock as second:
+        assert (first.held, second.held, bool(other.txn(when(first.guard).then(put("k", "v"))))) == (
+            False,
+            True,
+            False,
+        )
+        with pytest.raises(RuntimeError, match="was released"):
+            first.release()
+        with pytest.raises(pyetcd.LockLost, match="was released"):
+            first.check()
+        assert keys(other) == {second.key}
+
+
+@each_kind
+def test_a_caller_without_an_attempt_sees_only_whether_anybody_holds(client, other, kind):
+    lock = shared(client, kind)
+    assert not in_new_thread(getattr, lock, "held")
+    lock.acquire()
+    assert in_new_thread(getattr, lock, "held")
+    for call in (lambda: lock.guard, lambda: lock.acquisition, lock.check, lock.wait_lost, lock.release):
+        with pytest.raises(RuntimeError, match="`acquisition`"):
+            in_new_thread(call)
+    lose(other, lock)
+    assert not in_new_thread(getattr, lock, "held")
+
+
+@pytest.mark.parametrize("helper", ["gather", "thread"])
+def test_a_child_that_cleans_up_after_its_helper_frees_no_lock_of_its_parent(server, other, helper):
+    async def take(lock):
+        await lock.acquire(0)
+
+    async def child(lock):
+        try:
+            await (asyncio.gather(take(lock)) if helper == "gather" else asyncio.to_thread(lock.acquire, 0))
+        finally:
+            if lock.held:
+                await (lock.release() if helper == "gather" else asyncio.to_thread(lock.release))
+
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            lock = (client if helper == "gather" else other).lock("job", ttl=LONG)
+            await lock.acquire() if helper == "gather" else lock.acquire()
+            await asyncio.gather(child(lock), return_exceptions=True)
+            assert (lock.held, keys(other)) == (True, {lock.key})
+
+    asyncio.run(main())
+
+
+def test_a_second_job_on_a_pools_thread_frees_no_lock_of_the_first(other, elsewhere):
+    def second_delivery():
+        try:
+            lock.acquire(0)
+        finally:
+            if lock.held:
+                lock.release()
+
+    lock = other.lock("job", ttl=LONG)
+    first = elsewhere(lambda: lock.acquire() and lock.acquisition)
+    with pytest.raises(pyetcd.LockTimeout):
+        elsewhere(second_delivery)
+    assert (first.held, keys(other)) == (True, {first.key})
+
+
+def test_a_caller_may_wait_for_an_acquisition_that_it_has_handed_out(other):
+    lock = other.lock("job", ttl=LONG)
+    with ThreadPoolExecutor() as pool:
+        for _ in range(3):
+            lock.acquire(PATIENCE)
+            pool.submit(lock.acquisition.release)
+    assert not keys(other)
+
+
+def test_a_lock_keeps_nothing_of_its_earlier_acquisitions_and_callers(other):
+    lock, earlier = other.lock("job", ttl=LONG), weakref.WeakSet()
+
+    def use():
+        with lock as acquisition:
+            earlier.update([acquisition._claim, threading.current_thread()])
+
+    with other.lock("long held", ttl=LONG // 2):  # its jobs stay at the front of the workers' queue
+        for _ in range(40):
+            in_new_thread(use)
+        until(lambda: gc.collect() is not None and len(earlier) < 20, pause_seconds=0.1)
+
+
 @pytest.mark.parametrize("kind", [("lock", "job"), ("semaphore", "pool", 2)])
 @pytest.mark.parametrize("is_released", [True, False])
 def test_a_late_callback_cannot_release_the_next_holder(other, elsewhere, kind, is_released):
     def on_lost(_):
         has_successor.wait(PATIENCE)
-        held = lock.held
-        with suppress(RuntimeError if is_released else pyetcd.LockLost):
+        with suppress(RuntimeError):
             lock.release()
-        seen.set_result(held)
+        seen.set_result(None)
 
     has_successor, seen = threading.Event(), Future()
     lock = getattr(other, kind[0])(*kind[1:], ttl=LONG, on_lost=on_lost)
@@ -84,7 +182,7 @@ def test_a_late_callback_cannot_release_the_next_holder(other, elsewhere, kind, 
             lock.release()
     elsewhere(lock.acquire)
     has_successor.set()
-    assert (seen.result(PATIENCE), other.count()) == (False, 1)
+    assert (seen.result(PATIENCE), other.count()) == (None, 1)
 
 
 @each_kind
@@ -101,7 +199,7 @@ def test_a_thread_whose_attempt_has_failed_means_no_other_holder(other, elsewher
     for call in (lambda: lock.guard, lock.release, getattr(lock, "resign", lock.check)):
         with pytest.raises(RuntimeError, match="not acquired"):
             call()
-    with pytest.raises(RuntimeError, match="on_behalf_of"):  # it may be cleaning up after the failure
+    with pytest.raises(RuntimeError, match="`acquisition`"):  # it may be cleaning up after the failure
         in_new_thread(lock.release)
     elsewhere(lock.release)
     assert not keys(other)
@@ -113,43 +211,9 @@ def test_a_thread_that_has_released_means_no_later_holder(other, kind):
     lock.acquire()
     lock.release()
     revision = in_new_thread(lock.acquire)
-    assert (lock.held, in_new_thread(getattr, lock, "revision")) == (False, revision)
+    assert (lock.held, lock.holder().create_revision) == (False, revision)
     with pytest.raises(RuntimeError, match="not acquired"):
         lock.release()
-
-
-@each_kind
-def test_one_caller_hands_its_acquisitions_over_until_a_second_has_tried(other, elsewhere, kind):
-    lock = shared(other, kind)
-    for _ in range(3):
-        lock.acquire()
-        in_new_thread(lock.release)
-        assert not keys(other)
-    elsewhere(lock.acquire)
-    elsewhere(lock.release)
-    for _ in range(2):
-        lock.acquire()
-        with pytest.raises(RuntimeError, match="on_behalf_of"):  # its `try` may have raised before `acquire`
-            in_new_thread(lambda: lock.held and lock.release())
-        lock.release()
-
-
-@each_kind
-@pytest.mark.parametrize("has_won", [False, True])
-def test_a_task_that_has_tried_in_a_thread_releases_no_later_holder(other, kind, has_won):
-    async def main():
-        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
-        with nullcontext() if has_won else shared(other, kind):
-            assert await asyncio.to_thread(lock.try_acquire) == has_won
-        if has_won:
-            lock.release()
-        await asyncio.create_task(asyncio.to_thread(lock.acquire))
-        with pytest.raises(RuntimeError, match="on_behalf_of"):
-            lock.release()
-
-    lock = shared(other, kind)
-    asyncio.run(main())
-    assert len(keys(other)) == 1
 
 
 def test_a_job_that_has_failed_in_a_pool_releases_no_later_job(other, elsewhere):
@@ -157,7 +221,7 @@ def test_a_job_that_has_failed_in_a_pool_releases_no_later_job(other, elsewhere)
     with other.lock("job", ttl=LONG):
         assert not elsewhere(lock.try_acquire)
     elsewhere(lock.acquire)
-    with pytest.raises(RuntimeError, match="on_behalf_of"):
+    with pytest.raises(RuntimeError, match="`acquisition`"):
         lock.release()
 
 
@@ -175,116 +239,14 @@ def test_nothing_passes_to_a_former_holder_or_to_those_who_may_work_for_it(other
     lock.acquire()
     lose(other, lock)
     revision = in_new_thread(lock.acquire)
-    assert (lock.held, in_new_thread(getattr, lock, "held")) == (False, False)
+    assert (lock.held, in_new_thread(getattr, lock, "held")) == (False, True)
     assert not other.txn(when(lock.guard).then(put("k", "v")))
     for call in (lambda: lock.guard, lock.release):
-        with pytest.raises(RuntimeError, match="on_behalf_of"):
+        with pytest.raises(RuntimeError, match="`acquisition`"):
             in_new_thread(call)
     with pytest.raises(pyetcd.LockLost):
         lock.release()
-    assert (lock.held, in_new_thread(getattr, lock, "revision")) == (False, revision)
-
-
-def test_a_holder_that_acquires_a_lost_lock_again_is_seen_but_not_released_by_others(other):
-    lock = other.lock("job", ttl=LONG)
-    lock.acquire()
-    lose(other, lock)
-    assert lock.acquire() == in_new_thread(getattr, lock, "revision")
-    with pytest.raises(RuntimeError, match="on_behalf_of"):
-        in_new_thread(lock.release)
-
-
-def test_the_next_job_of_a_pools_thread_gives_an_earlier_job_no_guard(other, elsewhere):
-    lock = other.lock("job", ttl=LONG)
-    elsewhere(lock.acquire)
-    lose(other, lock)
-    elsewhere(lock.acquire)
-    assert not lock.held
-    for call in (lambda: lock.guard, lock.release):
-        with pytest.raises(RuntimeError, match="on_behalf_of"):
-            call()
-
-
-@pytest.mark.parametrize("connect", [pyetcd.connect, pyetcd.connect_async])
-def test_the_thread_of_a_former_holder_means_the_lost_lock(server, other, connect):
-    async def done(result):
-        return await result if inspect.isawaitable(result) else result
-
-    async def succeed(lock):
-        await has_lost.wait()
-        await done(lock.acquire())
-        return await asyncio.to_thread(lambda: lock.held)
-
-    async def main():
-        client = connect(server.client_url, timeout=PATIENCE)
-        lock = client.lock("job", ttl=LONG)
-        successor = asyncio.create_task(succeed(lock))
-        await done(lock.acquire())
-        other.delete(lock.key)
-        assert await done(lock.wait_lost(PATIENCE))
-        has_lost.set()
-        assert await successor
-        assert not await asyncio.to_thread(
-            lambda: lock.held or other.txn(when(lock.guard).then(put("k", "v")))
-        )
-        with pytest.raises(pyetcd.LockLost):
-            await done(await asyncio.to_thread(lock.release))
-        assert len(keys(other)) == 1
-        await done(client.close())
-
-    has_lost = asyncio.Event()
-    asyncio.run(main())
-
-
-def test_a_task_whose_attempt_in_a_thread_has_failed_releases_nothing(other):
-    async def main():
-        assert [await asyncio.to_thread(lock.try_acquire) for _ in range(2)] == [True, False]
-        with pytest.raises(RuntimeError, match="on_behalf_of"):
-            await asyncio.to_thread(lock.release)
-
-    lock = other.lock("job", ttl=LONG)
-    asyncio.run(main())
-    assert len(keys(other)) == 1
-
-
-def test_a_name_means_its_acquisition_in_any_thread(client, other):
-    semaphore = client.semaphore("pool", 2, ttl=LONG)
-    assert [semaphore.on_behalf_of(name).try_acquire() for name in (None, 1, 2)] == [True, True, False]
-    first, second, failed = map(semaphore.on_behalf_of, (None, 1, 2))
-    assert [in_new_thread(getattr, each, "held") for each in (first, second, failed)] == [True, True, False]
-    with pytest.raises(RuntimeError, match="not acquired"):
-        failed.release()
-    key = second.key
-    in_new_thread(first.release)
-    assert (keys(other), first.held) == ({key}, False)
-
-
-def test_a_late_callback_means_the_lost_acquisition_of_a_name(other):
-    def on_lost(_):
-        has_successor.wait(PATIENCE)
-        seen.set_result(lock.held)
-
-    has_successor, seen = threading.Event(), Future()
-    lock = other.lock("job", ttl=LONG, on_lost=on_lost)
-    first, second = map(lock.on_behalf_of, (1, 2))
-    first.acquire()
-    lose(other, first)
-    with pytest.raises(pyetcd.LockLost):
-        first.release()
-    second.acquire()
-    has_successor.set()
-    assert (seen.result(PATIENCE), lock.held) == (False, True)
-
-
-@each_kind
-def test_only_its_name_releases_a_named_acquisition(other, kind):
-    lock = shared(other, kind)
-    revision = lock.on_behalf_of("job").acquire()
-    assert lock.revision == revision
-    with pytest.raises(RuntimeError, match="on_behalf_of"):
-        lock.release()
-    lock.on_behalf_of("job").release()
-    assert not keys(other)
+    assert (lock.held, lock.holder().create_revision) == (False, revision)
 
 
 def test_a_thread_that_runs_the_loop_for_each_call_releases_its_lock_by_closing(server, other):
@@ -301,7 +263,7 @@ def test_a_task_whose_attempt_in_a_thread_still_waits_releases_nothing(other, el
         waiting = asyncio.create_task(asyncio.to_thread(lock.acquire, PATIENCE))
         await asyncio.to_thread(until, lambda: len(lock._contenders()) == 2)
         try:
-            with pytest.raises(RuntimeError, match="on_behalf_of"):
+            with pytest.raises(RuntimeError, match="`acquisition`"):
                 getattr(lock, "resign", lock.release)()
         finally:
             lock.cancel()
@@ -314,30 +276,8 @@ def test_a_task_whose_attempt_in_a_thread_still_waits_releases_nothing(other, el
     assert not keys(other)
 
 
-def test_a_worker_task_cannot_release_the_slot_of_an_earlier_one(server, other):
-    async def work(semaphore):
-        await semaphore.release()
-        assert not semaphore.held
-        with pytest.raises(RuntimeError, match="not acquired"):
-            await semaphore.release()
-
-    async def dispatch(semaphore):
-        revision = await semaphore.acquire()
-        await semaphore.acquire()
-        await asyncio.create_task(work(semaphore))
-        assert [item.create_revision for item in other.list()] == [revision]
-        async with semaphore:
-            pass
-        assert await asyncio.to_thread(lambda: semaphore.revision) == revision
-        await semaphore.acquire()
-        await asyncio.gather(semaphore.release(), semaphore.release())
-        assert not keys(other)
-
-    run_with_semaphore(server, dispatch)
-
-
 @each_kind
-@pytest.mark.parametrize("way", ["block", "own block", "thread", "name"])
+@pytest.mark.parametrize("way", ["block", "own block", "thread", "handed out"])
 def test_closing_tells_a_holder_that_may_be_at_work_and_keeps_its_key(client, other, elsewhere, kind, way):
     told = Future()
     lock = shared(client, kind, on_lost=told.set_result)
@@ -349,12 +289,12 @@ def test_closing_tells_a_holder_that_may_be_at_work_and_keeps_its_key(client, ot
 
         asyncio.run_coroutine_threadsafe(hold(), lock._loop)
         until(lambda: lock.held)
+    elif way == "handed out":
+        assert lock.acquire() == lock.acquisition.revision
     elif way == "own block":
         lock.__enter__()
     else:
-        elsewhere(
-            {"block": lock.__enter__, "thread": lock.acquire, "name": lock.on_behalf_of("a").acquire}[way]
-        )
+        elsewhere(lock.__enter__ if way == "block" else lock.acquire)
     for _ in range(2):
         client.close()
     assert (lock.held, len(keys(other))) == (False, 1)
@@ -378,17 +318,6 @@ def test_only_the_task_that_has_acquired_releases_by_closing(server, other, clos
     lock = client.lock("job", ttl=LONG)
     asyncio.run(main())
     assert len(keys(other)) == left
-
-
-def test_closing_in_the_thread_that_has_acquired_for_a_task_keeps_the_key(server, other):
-    async def main():
-        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
-        await asyncio.to_thread(client.lock("job", ttl=LONG).acquire)
-        await asyncio.to_thread(client.close)
-
-    client = pyetcd.connect(server.client_url, timeout=PATIENCE)
-    asyncio.run(main())
-    assert len(keys(other)) == 1
 
 
 def test_a_nested_acquisition_does_not_hide_a_loss(other, elsewhere):
@@ -444,14 +373,16 @@ def test_a_child_task_finds_the_place_of_a_block(server, other):
 
 
 def test_a_worker_task_gets_the_place_that_was_acquired_for_it(server, other):
-    async def work(semaphore, revision):
+    async def work(revision, slot):
         await together.wait()
-        assert semaphore.revision == revision
+        assert slot.revision == revision
         await together.wait()
-        await semaphore.release()
+        await slot.release()
 
     async def dispatch(semaphore):
-        workers = [asyncio.create_task(work(semaphore, await semaphore.acquire())) for _ in range(2)]
+        workers = [
+            asyncio.create_task(work(await semaphore.acquire(), semaphore.acquisition)) for _ in range(2)
+        ]
         await asyncio.gather(*workers)
 
     together = asyncio.Barrier(2)
@@ -500,7 +431,7 @@ def test_a_wrapper_around_a_saved_exit_ends_the_block_of_its_caller(other):
         with semaphore:
             pass
 
-    with Traced(other, "pool", 2, "", LONG, PATIENCE, None) as semaphore, ThreadPoolExecutor(1) as pool:
+    with (semaphore := Traced(other, "pool", 2, "", LONG, PATIENCE, None)), ThreadPoolExecutor(1) as pool:
         key = semaphore.key
         pool.submit(visit).result()
         assert keys(other) == {key}
@@ -577,7 +508,7 @@ def test_tasks_that_acquire_in_a_thread_are_not_given_each_others_key(other):
     async def main():
         for _ in range(2):
             await asyncio.to_thread(semaphore.acquire)
-        with pytest.raises(RuntimeError, match="several users"):
+        with pytest.raises(RuntimeError, match="`acquisition`"):
             semaphore.check()
 
     semaphore = other.semaphore("pool", 2, ttl=LONG)

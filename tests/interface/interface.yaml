@@ -570,7 +570,13 @@ python pyetcd: connect(endpoints=,**options) connect_async(endpoints=,**options)
   Permission(access,key,end) PermissionDenied PutResult(revision,previous) RangeResult(revision,items,total,more)
   RateExceeded Registration Semaphore
   Status(member_id,cluster_id,revision,version,leader,db_size,db_size_in_use,db_size_quota,raft_term,raft_index,raft_applied_index,is_learner,errors,storage_version)
-  Transaction Txn TxnResult Unavailable Watch
+  Transaction Txn TxnResult Unavailable Watch Acquisition AsyncAcquisition Slot AsyncSlot Leadership AsyncLeadership
+  Shard AsyncShard Shards AsyncShards Counter AsyncCounter Queue AsyncQueue Job AsyncJob Settings AsyncSettings
+  BadSetting FailedJob(id,value,reason) when(*conditions)
+  get(key,*,prefix=,end=,limit=,revision=,sort_by=,descending=,serializable=,keys_only=,count_only=,min_mod_revision=,max_mod_revision=,min_create_revision=,max_create_revision=)
+  put(key,value,*,lease=,keep_lease=,previous=) delete(key,*,prefix=,end=,previous=) exists(key,*,prefix=,end=)
+  missing(key,*,prefix=,end=) value(key,*,prefix=,end=) version(key,*,prefix=,end=) create_revision(key,*,prefix=,end=)
+  mod_revision(key,*,prefix=,end=) lease_id(key,*,prefix=,end=)
 python pyetcd.client.txn: when(*conditions)
   get(key,*,prefix=,end=,limit=,revision=,sort_by=,descending=,serializable=,keys_only=,count_only=,min_mod_revision=,max_mod_revision=,min_create_revision=,max_create_revision=)
   put(key,value,*,lease=,keep_lease=,previous=) delete(key,*,prefix=,end=,previous=) exists(key,*,prefix=,end=)
@@ -586,29 +592,31 @@ python pyetcd:AsyncClient: endpoints at(endpoints,**options) async:close(*,timeo
   async:list(prefix=,**options:start|end|page_size|revision|keys_only|serializable|timeout)
   history(key,*,revision=,timeout=) async:put(key,value,*,lease=,ttl=,keep_lease=,previous=,timeout=)
   async:delete(key,*,prefix=,end=,previous=,timeout=) async:compact(revision,*,physical=,timeout=)
-  async:txn(transaction,*,timeout=) async:create(key,value,*,lease=,timeout=) async:replace(key,old,new,*,timeout=)
-  async:update(key,change,*,timeout=) async:transact(function,*conditions,timeout=)
+  async:txn(transaction,*,timeout=) async:create(key,value,*,lease=,ttl=,timeout=) async:replace(key,old,new,*,timeout=)
+  async:update(key,change,*,timeout=) async:transact(function,*conditions,once=,timeout=)
   watch(key,*,prefix=,end=,start_revision=,previous=,only=) async:list_and_watch(prefix=,*,previous=)
   lease(ttl,*,on_lost=) lock(name,*,holder=,ttl=,timeout=,on_lost=)
   semaphore(name,size,*,holder=,ttl=,timeout=,on_lost=) election(name,value=,*,ttl=,timeout=,on_lost=)
   mirror(prefix=,*,on_change=,on_connected=,page_size=,timeout=)
   register(key,value,*,ttl=,timeout=,on_connected=,on_registered=) leases cluster maintenance auth
   async:call(method,request,*,repeatable=,timeout=) async:__aenter__() __await__()
-python pyetcd:AsyncElection: held revision guard key on_behalf_of(name) check() async:wait_lost(timeout=) async:holder()
-  acquire try_acquire cancel() release campaign async:leader() async:resign() async:proclaim(value) observe()
-  async:__aenter__()
+  queue(name,*,attempts=,ttl=,remember=) shards(name,count,*,holder=,ttl=)
+  settings(prefix,model,*,on_change=,on_error=,timeout=) counter(name)
+python pyetcd:AsyncElection: held revision guard key check() async:wait_lost(timeout=) async:holder() acquire
+  try_acquire cancel() release campaign async:leader() async:resign() async:proclaim(value) observe() async:__aenter__()
+  acquisition async:run(work) stop()
 python pyetcd:AsyncLease: id lost check() async:wait_lost(timeout=) async:revoke(*,timeout=) async:__aenter__()
   __await__()
-python pyetcd:AsyncLock: held revision guard key on_behalf_of(name) check() async:wait_lost(timeout=) async:holder()
-  acquire try_acquire cancel() release async:__aenter__()
+python pyetcd:AsyncLock: held revision guard key check() async:wait_lost(timeout=) async:holder() acquire try_acquire
+  cancel() release async:__aenter__() acquisition
 python pyetcd:AsyncMirror: get(key,default=) get_text(key,default=) revision connected snapshot() changes()
   async:wait_revision(revision,timeout=) async:close() keys() values() items() async:__aenter__() __iter__()
   __getitem__(key) __contains__(key) __len__() __await__()
 python pyetcd:AsyncRegistration: registered connected async:update(value,*,timeout=) async:close() async:__aenter__()
   __await__()
-python pyetcd:AsyncSemaphore: held revision guard key on_behalf_of(name) check() async:wait_lost(timeout=)
-  async:holder() acquire try_acquire cancel() release async:holders() async:__aenter__()
-python pyetcd:AsyncTransaction: async:get(key) put(key,value,*,lease=) delete(key)
+python pyetcd:AsyncSemaphore: held revision guard key check() async:wait_lost(timeout=) async:holder() acquire
+  try_acquire cancel() release async:holders() async:__aenter__() acquisition
+python pyetcd:AsyncTransaction: async:get(key) put(key,value,*,lease=,ttl=) delete(key)
 python pyetcd:AsyncWatch: revision connected closed request_progress() async:next(timeout=) async:batch(timeout=)
   async:close() async:__aenter__() __aiter__() async:__anext__() __await__()
 python pyetcd:Changes: next(timeout=) close() __iter__() __next__()
@@ -619,23 +627,24 @@ python pyetcd:Client: endpoints at(endpoints,**options) close(*,timeout=) get(ke
   scan(prefix=,**options:start|end|page_size|revision|keys_only|serializable|timeout)
   list(prefix=,**options:start|end|page_size|revision|keys_only|serializable|timeout) history(key,*,revision=,timeout=)
   put(key,value,*,lease=,ttl=,keep_lease=,previous=,timeout=) delete(key,*,prefix=,end=,previous=,timeout=)
-  compact(revision,*,physical=,timeout=) txn(transaction,*,timeout=) create(key,value,*,lease=,timeout=)
-  replace(key,old,new,*,timeout=) update(key,change,*,timeout=) transact(function,*conditions,timeout=)
+  compact(revision,*,physical=,timeout=) txn(transaction,*,timeout=) create(key,value,*,lease=,ttl=,timeout=)
+  replace(key,old,new,*,timeout=) update(key,change,*,timeout=) transact(function,*conditions,once=,timeout=)
   watch(key,*,prefix=,end=,start_revision=,previous=,only=) list_and_watch(prefix=,*,previous=) lease(ttl,*,on_lost=)
   lock(name,*,holder=,ttl=,timeout=,on_lost=) semaphore(name,size,*,holder=,ttl=,timeout=,on_lost=)
   election(name,value=,*,ttl=,timeout=,on_lost=) mirror(prefix=,*,on_change=,on_connected=,page_size=,timeout=)
   register(key,value,*,ttl=,timeout=,on_connected=,on_registered=) leases cluster maintenance auth
-  call(method,request,*,repeatable=,timeout=) __enter__()
+  call(method,request,*,repeatable=,timeout=) __enter__() queue(name,*,attempts=,ttl=,remember=)
+  shards(name,count,*,holder=,ttl=) settings(prefix,model,*,on_change=,on_error=,timeout=) counter(name)
 python pyetcd:Compacted: revision
-python pyetcd:Election: held revision guard key on_behalf_of(name) check() wait_lost(timeout=) holder()
-  acquire(timeout=,*,blocking=) try_acquire(timeout=) cancel() release() campaign(timeout=,*,blocking=) leader()
-  resign() proclaim(value) observe() __enter__()
-python pyetcd:EtcdError: explain(cause) code message
+python pyetcd:Election: held revision guard key check() wait_lost(timeout=) holder() acquire(timeout=,*,blocking=)
+  try_acquire(timeout=) cancel() release() campaign(timeout=,*,blocking=) leader() resign() proclaim(value) observe()
+  __enter__() acquisition run(work) stop()
+python pyetcd:EtcdError: explain(cause) code message retryable
 python pyetcd:Event: key value key_text text revision json()
 python pyetcd:KeyValue: text key_text json()
 python pyetcd:Lease: id lost check() wait_lost(timeout=) revoke(*,timeout=) __enter__
-python pyetcd:Lock: held revision guard key on_behalf_of(name) check() wait_lost(timeout=) holder()
-  acquire(timeout=,*,blocking=) try_acquire(timeout=) cancel() release() __enter__()
+python pyetcd:Lock: held revision guard key check() wait_lost(timeout=) holder() acquire(timeout=,*,blocking=)
+  try_acquire(timeout=) cancel() release() __enter__() acquisition
 python pyetcd:Mirror: get(key,default=) get_text(key,default=) revision connected snapshot() changes()
   wait_revision(revision,timeout=) close() keys() values() items() __enter__ __iter__() __getitem__(key)
   __contains__(key) __len__()
@@ -646,13 +655,41 @@ python pyetcd:Options: user password token cacert cert key tls server_name insec
 python pyetcd:Permission: covers(key)
 python pyetcd:RangeResult: first
 python pyetcd:Registration: registered connected update(value,*,timeout=) close() __enter__
-python pyetcd:Semaphore: held revision guard key on_behalf_of(name) check() wait_lost(timeout=) holder()
-  acquire(timeout=,*,blocking=) try_acquire(timeout=) cancel() release() holders() __enter__()
-python pyetcd:Transaction: get(key) put(key,value,*,lease=) delete(key)
+python pyetcd:Semaphore: held revision guard key check() wait_lost(timeout=) holder() acquire(timeout=,*,blocking=)
+  try_acquire(timeout=) cancel() release() holders() __enter__() acquisition
+python pyetcd:Transaction: get(key) put(key,value,*,lease=,ttl=) delete(key)
 python pyetcd:Txn: then(*operations) otherwise(*operations)
 python pyetcd:TxnResult: __getitem__(operation) __contains__(operation) __bool__() results
 python pyetcd:Watch: revision connected closed request_progress() next(timeout=) batch(timeout=) close() __enter__
   __iter__() __next__()
+python pyetcd:Acquisition: held revision guard key lease check() wait_lost(timeout=) holder() release()
+python pyetcd:AsyncAcquisition: held revision guard key lease check() async:wait_lost(timeout=) async:holder()
+  async:release()
+python pyetcd:Slot: held revision guard key lease check() wait_lost(timeout=) holder() release() holders()
+python pyetcd:AsyncSlot: held revision guard key lease check() async:wait_lost(timeout=) async:holder() async:release()
+  async:holders()
+python pyetcd:Leadership: held revision guard key lease check() wait_lost(timeout=) holder() release() leader() resign()
+  proclaim(value) observe()
+python pyetcd:AsyncLeadership: held revision guard key lease check() async:wait_lost(timeout=) async:holder()
+  async:release() async:leader() async:resign() async:proclaim(value) observe()
+python pyetcd:Shard: held revision guard key lease check() wait_lost(timeout=) holder() release() number
+python pyetcd:AsyncShard: held revision guard key lease check() async:wait_lost(timeout=) async:holder() async:release()
+  number
+python pyetcd:Shards: run(work) stop()
+python pyetcd:AsyncShards: async:run(work) stop()
+python pyetcd:Counter: get(*,timeout=) add(amount=,*conditions,timeout=)
+python pyetcd:AsyncCounter: async:get(*,timeout=) async:add(amount=,*conditions,timeout=)
+python pyetcd:Queue: put(value,*conditions,id=,timeout=) claim(timeout=) claims(timeout=) run(work) stop() count()
+  failed() retry(id) discard(id)
+python pyetcd:AsyncQueue: async:put(value,*conditions,id=,timeout=) async:claim(timeout=) claims(timeout=)
+  async:run(work) stop() async:count() async:failed() async:retry(id) async:discard(id)
+python pyetcd:Job: id value attempt revision guard text json() lease held check() wait_lost(timeout=)
+  finish(*operations) fail(reason) release()
+python pyetcd:AsyncJob: id value attempt revision guard text json() lease held check() async:wait_lost(timeout=)
+  async:finish(*operations) async:fail(reason) async:release()
+python pyetcd:Settings: current errors connected wait_revision(revision,timeout=) close()
+python pyetcd:AsyncSettings: current errors connected async:wait_revision(revision,timeout=) async:close()
+python pyetcd:BadSetting: key reason
 python pyetcd:Client().leases: grant(ttl,*,timeout=) renew(lease,*,timeout=) revoke(lease,*,timeout=)
   info(lease,*,keys=) ids()
 python pyetcd:Client().cluster: members(*,serializable=) add(peer_urls,*,learner=) remove(member_id)
@@ -697,13 +734,16 @@ python pyetcd.explore.files.importing:Imported: warnings
 python pyetcd.embed: Member(data_dir,**flags) StartFailed together(*members,timeout_seconds=)
 python pyetcd.embed:Member: async_client(**options) client(**options) client_url endpoint failure running
   start(timeout_seconds=) stop(timeout_seconds=) __enter__() async:__aenter__()
-python pyetcd.testing: Cluster Server(data_dir,**flags) cluster(directory,size=,**flags)
+python pyetcd.testing: Cluster Server(data_dir,*,tls=,users=,**flags) cluster(directory,size=,*,tls=,users=,**flags)
 python pyetcd.testing:Server: advance(seconds) async_client(**options) client(**options) compact(revision=,**options)
   kill() restart() start(timeout_seconds=) stop(timeout_seconds=) client_url data_dir endpoint launch() log() name
-  peer_url pid running wait_ready(timeout_seconds=) __enter__()
+  peer_url pid running wait_ready(timeout_seconds=) __enter__() client_options(**options) cut_off(client)
+  reconnect(client) lose_next_answer(client,*,after=) end_lease(holder,**options)
 python pyetcd.testing:Cluster: advance(seconds) async_client(**options) client(**options) compact(revision=,**options)
   kill() restart() start(timeout_seconds=) stop() endpoints followers() heal() leader(timeout_seconds=) partition(*side)
-  __getitem__(index)
-python pytest_pyetcd: etcd etcd_client etcd_cluster etcd_cluster_session etcd_factory etcd_session
+  __getitem__(index) client_options(**options) cut_off(client) reconnect(client) lose_next_answer(client,*,after=)
+  end_lease(holder,**options)
+python pytest_pyetcd: etcd etcd_client etcd_cluster etcd_cluster_session etcd_factory etcd_session etcd_async_client
+  etcd_cluster_factory
 python pyetcd.client.aio.observer:AsyncObserver: async:aclose()
 python pyetcd.client.blocking.observer:Observer: close()

@@ -1,10 +1,13 @@
 """Checks and converts the arguments of client calls."""
 
+from datetime import timedelta
+from math import ceil
 from typing import Literal, Protocol, TypedDict
 
 from pyetcd.proto.key_ranges import prefix_end
 
 Data = str | bytes | bytearray | memoryview
+Ttl = int | timedelta
 SortBy = Literal["key", "version", "create_revision", "mod_revision", "value"]
 INT64_END = 1 << 63
 SECONDS_MAX = 1e9  # stands for infinity, which the system's timers reject
@@ -81,6 +84,11 @@ def to_integer(number: int, name: str, least: int = 0, end: int = INT64_END) -> 
     if not least <= number < end:
         raise ValueError(f"{name} must be between {least} and {end - 1}, not {number}")
     return number
+
+
+def to_ttl(ttl: Ttl, name: str = "ttl") -> int:
+    """Return whole seconds, as etcd counts them. A timedelta is rounded up."""
+    return to_integer(ceil(ttl.total_seconds()) if isinstance(ttl, timedelta) else ttl, name, 1)
 
 
 def to_lease_id(lease: HasLeaseId | int | None) -> int:

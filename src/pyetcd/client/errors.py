@@ -8,6 +8,9 @@ from pyetcd.proto import errors as status
 class EtcdError(Exception):
     """A call failed. `code` is the gRPC status code."""
 
+    retryable: bool = False
+    """Whether the call had no effect, and the same call may succeed after a pause."""
+
     def __init__(self, message: str, code: int = status.UNKNOWN) -> None:
         super().__init__(message)
         self.message = message
@@ -20,6 +23,8 @@ class EtcdError(Exception):
 
 class Unavailable(EtcdError):
     """No member served the request in time. It had no effect, so it is safe to try again."""
+
+    retryable = True
 
 
 class OutcomeUnknown(EtcdError):
@@ -53,6 +58,8 @@ class InvalidRequest(EtcdError):
 class RateExceeded(InvalidRequest):
     """The user, the connection or a prefix has exceeded its rate. Nothing was done, so try again later."""
 
+    retryable = True
+
 
 class AuthenticationFailed(EtcdError):
     """The credentials are missing, wrong or expired."""
@@ -69,7 +76,8 @@ class NoSpace(EtcdError):
 class Conflict(EtcdError):
     """Until the timeout, others kept changing the keys of a read-modify-write, or had a registration's key.
 
-    A semaphore raises it if others use its name with another size. Nothing was written.
+    A lock or a recipe raises it if others use its name for other data, or with another size. Nothing was
+    written. Only the first of these causes is `retryable`.
     """
 
 
@@ -86,15 +94,29 @@ class LeaseLost(EtcdError):
 
 
 class LockLost(LeaseLost):
-    """A lock or a leadership was lost before its holder released it."""
+    """A lock, a leadership, a shard or a job was lost before its holder released it."""
 
 
 class LockTimeout(EtcdError, TimeoutError):
     """Someone else held the lock or the leadership for the whole timeout."""
 
+    retryable = True
+
 
 class Cancelled(EtcdError):
     """A wait for a lock or a leadership was ended by `cancel` or `resign`."""
+
+
+class BadSetting(EtcdError):
+    """The model of some settings refuses the value of `key`, or needs that key."""
+
+    def __init__(self, key: str, reason: str) -> None:
+        super().__init__(f"the setting {key!r} is bad: {reason}", status.INVALID_ARGUMENT)
+        self.key = key
+        self.reason = reason
+
+    def __reduce__(self) -> tuple[type[BadSetting], tuple[str, str]]:
+        return type(self), (self.key, self.reason)
 
 
 class ClientClosed(EtcdError):

@@ -24,10 +24,17 @@ class KeyValue(NamedTuple):
         return self.key.decode()
 
     def json(self) -> Any:
-        """Parse the value as JSON."""
+        """Parse the value as JSON. An error names the key."""
         import json
 
-        return json.loads(self.value)
+        try:
+            return json.loads(self.value)
+        except json.JSONDecodeError as error:
+            cause = f"the value of {self.key!r} is no JSON: {error.msg}"
+            raise json.JSONDecodeError(cause, error.doc, error.pos) from None
+        except UnicodeDecodeError as error:
+            error.reason += f" in the value of {self.key!r}"
+            raise
 
 
 class RangeResult(NamedTuple):

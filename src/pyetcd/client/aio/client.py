@@ -4,38 +4,43 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Literal, Self, Unpack, overload
 
 from pyetcd.client import codec, errors, txn
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
-from pyetcd.client.aio.transaction import AsyncTransaction, SnapshotCompacted
+from pyetcd.client.aio.transaction import AsyncTransaction, transact
 from pyetcd.client.aio.watch import RANGE, AsyncWatch
 from pyetcd.client.arguments import (
     Data,
     HasLeaseId,
     PageOptions,
     RangeOptions,
+    Ttl,
     to_bytes,
     to_integer,
     to_key,
     to_span,
+    to_ttl,
 )
 from pyetcd.client.config import Config, Options, merge
-from pyetcd.client.policy import RESPONDS, Rpc, backoff
+from pyetcd.client.policy import RESPONDS, Rpc
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
 from pyetcd.client.txn import Condition, Operation, Txn, TxnResult
-from pyetcd.proto.errors import ABORTED
 
 if TYPE_CHECKING:
     from pyetcd.client.aio.admin import AsyncAuth, AsyncCluster, AsyncMaintenance
     from pyetcd.client.aio.callbacks import OnState
+    from pyetcd.client.aio.counter import AsyncCounter
+    from pyetcd.client.aio.election import AsyncElection
     from pyetcd.client.aio.leases import AsyncLease, AsyncLeases, OnLost
-    from pyetcd.client.aio.locks import AsyncElection, AsyncLock
+    from pyetcd.client.aio.locks import AsyncLock
     from pyetcd.client.aio.mirror import AsyncMirror, OnChange
     from pyetcd.client.aio.registration import AsyncRegistration
     from pyetcd.client.aio.semaphore import AsyncSemaphore
+    from pyetcd.client.aio.settings import AsyncSettings
+    from pyetcd.client.aio.shards import AsyncShards
+    from pyetcd.client.aio.work_queue import AsyncQueue
 
 
 LOCAL_RANGE = Rpc("KV/Range", RESPONDS, repeatable=True)
@@ -46,7 +51,7 @@ READ_ONLY_TXN = Rpc("KV/Txn", repeatable=True)
 COMPACT = Rpc("KV/Compact")
 PAGE_SIZE = 1000
 LOCK_TTL = 10
-CONFLICT_PAUSE_SHARE = 0.1  # of the usual back-off, because a conflict is over within a commit
+RECEIPTS = b"receipts/"
 
 
 def connect_async(endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> AsyncClient:
@@ -223,7 +228,7 @@ class AsyncClient(runtime.Startable):
         value: Data,
         *,
         lease: HasLeaseId | int | None = None,
-        ttl: int | None = None,
+        ttl: Ttl | None = None,
         keep_lease: bool = False,
         previous: bool = False,
         timeout: float | None = None,
@@ -236,7 +241,14 @@ class AsyncClient(runtime.Startable):
             if lease or keep_lease:
                 raise ValueError("pass only one of lease, ttl and keep_lease")
             key, value = to_key(key), to_bytes(value, "value")
-            lease = await self.leases.grant(ttl, timeout=timeout)
+            seconds = to_ttl(ttl)
+            return await self.leases._write_with(
+                [seconds],
+                lambda leases: self.put(
+                    key, value, lease=leases[seconds], previous=previous, timeout=timeout
+                ),
+                timeout,
+            )
         operation = txn.put(key, value, lease=lease, keep_lease=keep_lease, previous=previous)
         return await self._run(PUT, operation, timeout)
 
@@ -267,9 +279,24 @@ class AsyncClient(runtime.Startable):
         return await self._run(TXN if transaction.writes else READ_ONLY_TXN, transaction, timeout)
 
     async def create(
-        self, key: Data, value: Data, *, lease: HasLeaseId | int | None = None, timeout: float | None = None
+        self,
+        key: Data,
+        value: Data,
+        *,
+        lease: HasLeaseId | int | None = None,
+        ttl: Ttl | None = None,
+        timeout: float | None = None,
     ) -> bool:
-        """Set a key only if it does not exist. Return whether it was set."""
+        """Set a key only if it does not exist, as `put` would. Return whether it was set."""
+        if ttl is not None:
+            if lease:
+                raise ValueError("pass only one of lease and ttl")
+            key, value, seconds = to_key(key), to_bytes(value, "value"), to_ttl(ttl)
+            return await self.leases._write_with(
+                [seconds],
+                lambda leases: self.create(key, value, lease=leases[seconds], timeout=timeout),
+                timeout,
+            )
         transaction = txn.when(txn.missing(key)).then(txn.put(key, value, lease=lease))
         return bool(await self.txn(transaction, timeout=timeout))
 
@@ -298,6 +325,7 @@ class AsyncClient(runtime.Startable):
         self,
         function: Callable[[AsyncTransaction], Awaitable[T]],
         *conditions: Condition,
+        once: bool | Data = False,
         timeout: float | None = None,
     ) -> T:
         """Call `function` with a transaction, commit its writes atomically, and return its result.
@@ -307,19 +335,17 @@ class AsyncClient(runtime.Startable):
 
         The commit also depends on `conditions`, such as `lock.guard`. If one of them fails, nothing is
         written, and ConditionFailed is raised.
+
+        With `once`, a commit that gets no answer is applied exactly once. For that, it keeps a key under
+        `receipts/`, or under the prefix that `once` names. Unless you pass a `timeout`, it then waits for the
+        cluster until it knows the outcome.
         """
-        required = txn.when(*conditions) if conditions else None
-        deadline, conflicts = self._connection.deadline(timeout), 0
-        while True:
-            transaction = AsyncTransaction(self, timeout)
-            with suppress(SnapshotCompacted):
-                result = await function(transaction)
-                if await transaction._commit(required):
-                    return result
-            conflicts += 1
-            await runtime.sleep(deadline.cap(backoff(conflicts) * CONFLICT_PAUSE_SHARE))
-            if deadline.passed():
-                raise errors.Conflict(f"other writers changed the keys in all {conflicts} attempts", ABORTED)
+        receipt = None
+        if once is not False:
+            from pyetcd.client.aio.receipt import Receipt
+
+            receipt = Receipt(self._connection, RECEIPTS if once is True else to_key(once, "once"), timeout)
+        return await transact(self, function, txn.when(*conditions) if conditions else None, receipt, timeout)
 
     # Watches, leases and locks
 
@@ -346,7 +372,7 @@ class AsyncClient(runtime.Startable):
         items, after = [item for page in pages for item in page.items], pages[0].revision + 1
         return items, await self.watch(prefix, prefix=True, start_revision=after, previous=previous)
 
-    def lease(self, ttl: int, *, on_lost: OnLost | None = None) -> AsyncLease:
+    def lease(self, ttl: Ttl, *, on_lost: OnLost | None = None) -> AsyncLease:
         """Grant a lease and keep it alive. Its keys outlive this process by at most `ttl` seconds."""
         from pyetcd.client.aio.leases import AsyncLease
 
@@ -357,7 +383,7 @@ class AsyncClient(runtime.Startable):
         name: Data,
         *,
         holder: Data = b"",
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_lost: OnLost | None = None,
     ) -> AsyncLock:
@@ -376,7 +402,7 @@ class AsyncClient(runtime.Startable):
         size: int,
         *,
         holder: Data = b"",
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_lost: OnLost | None = None,
     ) -> AsyncSemaphore:
@@ -390,12 +416,12 @@ class AsyncClient(runtime.Startable):
         name: Data,
         value: Data = b"",
         *,
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_lost: OnLost | None = None,
     ) -> AsyncElection:
         """Return an election, to observe it or to campaign with `value`. The options are those of `lock`."""
-        from pyetcd.client.aio.locks import AsyncElection
+        from pyetcd.client.aio.election import AsyncElection
 
         return AsyncElection(self, name, value, ttl, timeout, on_lost)
 
@@ -426,7 +452,7 @@ class AsyncClient(runtime.Startable):
         key: Data,
         value: Data,
         *,
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_connected: OnState | None = None,
         on_registered: OnState | None = None,
@@ -443,6 +469,53 @@ class AsyncClient(runtime.Startable):
             AsyncRegistration, self, key, value, ttl, timeout, on_connected, on_registered
         )
         return registration._hand_over("register")
+
+    # Recipes
+
+    def queue(
+        self, name: Data, *, attempts: int = 5, ttl: Ttl = LOCK_TTL, remember: Ttl = 3600
+    ) -> AsyncQueue:
+        """Return a work queue. Its keys lie under `<name>/`.
+
+        A job is set aside after `attempts` failures. A crashed worker's job is free after `ttl` seconds.
+        For `remember` seconds after a job is finished, putting its ID again does nothing.
+        """
+        from pyetcd.client.aio.work_queue import AsyncQueue
+
+        return AsyncQueue(self, name, attempts, ttl, remember)
+
+    def shards(self, name: Data, count: int, *, holder: Data = b"", ttl: Ttl = LOCK_TTL) -> AsyncShards:
+        """Return a worker, not yet running, for its part of `count` shards. `ttl` is that of `lock`."""
+        from pyetcd.client.aio.shards import AsyncShards
+
+        return AsyncShards(self, name, count, holder, ttl)
+
+    def settings[T](
+        self,
+        prefix: Data,
+        model: type[T],
+        *,
+        on_change: Callable[[T], object] | None = None,
+        on_error: Callable[[errors.BadSetting], object] | None = None,
+        timeout: float | None = None,
+    ) -> AsyncSettings[T]:
+        """Load the key `<prefix><field>` into each field of a dataclass or a pydantic model, and follow them.
+
+        Raise BadSetting if a field has neither a good value nor a default. `on_change` is called in the
+        background with each later instance, and `on_error` for each bad value. `timeout` is that of `mirror`.
+        """
+        from pyetcd.client.aio.settings import AsyncSettings
+
+        settings: AsyncSettings[T] = runtime._unstarted(
+            AsyncSettings, self, prefix, model, on_change, on_error, timeout
+        )
+        return settings._hand_over("settings")
+
+    def counter(self, name: Data) -> AsyncCounter:
+        """Return a counter that stays exact if answers are lost. Its keys lie under `<name>/`."""
+        from pyetcd.client.aio.counter import AsyncCounter
+
+        return AsyncCounter(self, name)
 
     # Administration
 

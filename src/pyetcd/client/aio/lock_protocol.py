@@ -11,42 +11,42 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from threading import current_thread
+from functools import partial
+from time import monotonic_ns
 
 from pyetcd.client import errors, txn
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.feed import Feed
-from pyetcd.client.aio.leases import REVOKE_SECONDS_MIN, AsyncLease, OnLost
+from pyetcd.client.aio.leases import RENEWALS_PER_TTL, OnLost, given_up
 from pyetcd.client.aio.owned import Finally
+from pyetcd.client.aio.tenure import KEY_DELETED, Tenure
 from pyetcd.client.aio.turns import Turn
 from pyetcd.client.aio.watch import RANGE, WAIT_SECONDS
+from pyetcd.client.aio.workers import Job
 from pyetcd.client.arguments import to_span
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
-from pyetcd.client.ownership import Attempt, recall
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
-from pyetcd.client.results import KeyValue, RangeResult
+from pyetcd.client.results import Event, KeyValue, RangeResult
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE
+from pyetcd.proto.errors import ABORTED, CANCELED_CODE, DEADLINE_EXCEEDED_CODE
 
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence
-_READ = Rpc("KV/Txn", repeatable=True)
 _NAMES_SHOWN_MAX = 5
 _NAME_BYTES_SHOWN_MAX = 100
 
 
-class Claim(AsyncLease):
+class Claim(Tenure):
     """One attempt to take a lock: a lease, and a key in the queue."""
 
     def __init__(self, contest: Contest, is_cancelled: Callable[[], bool]) -> None:
-        self._contest, self._is_cancelled = contest, is_cancelled
-        self._prefix, self._size, self._title = contest.prefix, contest.size, contest.title
-        self._watch: Feed | None = None
+        self.contest, self._is_cancelled = contest, is_cancelled
+        self._prefix, self._size = contest.prefix, contest.size
         self.revision = 0
-        self._attempt: Attempt | None = None  # once it has won
-        self._is_left_to_expire = False
-        super().__init__(contest.connection, contest.ttl)
+        self._present_at = 0  # a revision at which the key existed
+        self._monitor: Job | None = None  # once it has won
+        super().__init__(contest.connection, contest.ttl, contest.title)
 
     @property
     def key(self) -> bytes:
@@ -67,28 +67,24 @@ class Claim(AsyncLease):
             ahead = await self._predecessors()
             if self.lost:
                 break
+            self.contest.check_leases(ahead.items)
             if len(ahead.items) < self._size:
                 return True
+            if await self._revoke_leftover(ahead):
+                continue
             if deadline.passed():
                 break
             await self._wait_behind(ahead, deadline)
         return False
 
-    @property
-    def is_held_elsewhere(self) -> bool:
-        """Whether another thread or task has acquired the lock. Its work may outlive it."""
-        task = self._attempt.task if self._attempt and not self._ended.is_set() else None
-        return task not in (None, runtime.current_task(), current_thread())
-
-    def hold(self, on_lost: OnLost | None, attempt: Attempt) -> None:
-        self._on_lost, self._attempt = on_lost, attempt
-        runtime.spawn(self._monitor, "pyetcd-lock")
+    def hold(self, owner: object, on_lost: OnLost | None, *, is_block: bool) -> None:
+        self._on_lost, self.is_block, self.owner = on_lost, is_block, owner
+        self._watch, self._present_at = None, self.revision
+        self._monitor = Job(self._connection, "renewals", self._look_at_key, is_lasting=True)
+        self._monitor.run_in(0)
 
     def _call_deadline(self) -> Deadline:
         return CancellableDeadline(self._connection.config.timeout, self._is_cancelled)
-
-    async def _read(self, transaction: txn.Txn, deadline: Deadline) -> txn.TxnResult:
-        return transaction.decode(await self._connection.call(_READ, transaction.request, deadline))
 
     async def _enqueue(self, value: bytes) -> None:
         read = txn.get(self.key)
@@ -109,95 +105,72 @@ class Claim(AsyncLease):
         )
         result = await self._read(txn.when(self.guard).then(read).otherwise(read), self._call_deadline())
         if not result:
-            self._lose("its key was deleted")
+            self._lose(KEY_DELETED)
         return result[read]._replace(revision=result.revision)
 
-    async def _wait_behind(self, ahead: RangeResult, deadline: Deadline) -> None:
-        """Wait until it is worth reading the queue again."""
-        await self._wait_for_deletion({item.key for item in ahead.items}, ahead.revision, deadline)
-
-    async def _wait_for_deletion(self, keys: set[bytes], after: int, deadline: Deadline) -> bool:
-        """Return True if one of `keys` is deleted after that revision, and False if the wait ends otherwise.
-
-        A reconnection ends it too. The cluster may have been restored, and the watch then skips a deletion.
-        """
-        span = (min(keys), b"") if len(keys) == 1 else to_span(self._prefix, True, None)
-        # Older servers drop a deletion at the compacted revision. Starting early makes that an error.
-        watch = runtime._unstarted(Feed, self._connection, span, start_revision=after, only="delete")
-        self._watch = watch
-        try:
-            async with watch:
-                while not (
-                    self._ended.is_set() or watch.closed or watch.has_reconnected or deadline.passed()
-                ):
-                    if any(event.key in keys for event in await watch.step(deadline.cap(WAIT_SECONDS))):
-                        return True
-        except errors.Compacted:
-            pass
-        except errors.FutureRevision as error:
-            self._lose(str(error))
+    async def _revoke_leftover(self, ahead: RangeResult) -> bool:
+        """Remove a key that this process has given up in an outage. Return whether there was one."""
+        for item in ahead.items:
+            if lease := given_up(item.lease):
+                await lease._try_to_revoke(self._call_deadline())
+                return lease._is_revoked
         return False
 
-    async def _monitor(self) -> None:
+    async def _wait_behind(self, ahead: RangeResult, deadline: Deadline) -> None:
+        """Wait until one of these keys is deleted, or put without a lease."""
+        keys = {item.key for item in ahead.items}
+
+        def is_news(events: list[Event]) -> bool:
+            return any(event.key in keys and not event.kv.lease for event in events)
+
+        span = (min(keys), b"") if len(keys) == 1 else to_span(self._prefix, True, None)
+        await self._wait_for(is_news, span, ahead.revision, deadline)
+
+    async def _look_at_key(self) -> None:
         """Report the deletion of our key. If the cluster is unreachable, the lease reports the loss."""
-        present_at = self.revision
-        while not self._ended.is_set():
-            try:
-                if await self._wait_for_deletion({self.key}, present_at, Deadline()):
-                    self._lose("its key was deleted")
-                elif not self._ended.is_set():
-                    present_at = (await self._predecessors()).revision
-            except errors.ClientClosed:
-                self._abandon()
-            except errors.Unavailable:
-                await self._ended.wait(PAUSE_SECONDS_MAX)
-            except errors.EtcdError as error:
-                self._lose(f"its key cannot be watched: {error}")
-
-    async def _verify(self, deadline: Deadline) -> None:
-        if not await self._read(txn.when(self.guard).then(txn.get(self.key)), deadline):
-            self._lose("its key was deleted")
-
-    async def _keep_alive(self) -> None:
+        assert self._monitor is not None, "only that job runs this"
+        seconds: float | None = None
         try:
-            await super()._keep_alive()
-        finally:
-            self._wake()
-
-    async def _step(self) -> None:
-        await super()._step()
-        if self._attempt and not self._ended.is_set():  # `_monitor` has been cancelled too
-            with suppress(errors.EtcdError):
-                await self._verify(Deadline(self._until_renewal()))
+            if not self._ended.is_set():
+                seconds = await self._read_watch(partial(self._monitor.run_in, 0))
+        except errors.ClientClosed:
+            self._abandon()
+        except errors.FutureRevision as error:
+            self._lose(str(error))
+        except errors.EtcdError as error:
+            seconds = PAUSE_SECONDS_MAX
+            if not error.retryable:
+                self._lose(f"its key cannot be watched: {error}")
+        finally:  # also if the worker is cancelled
             if self._ended.is_set():
-                await super()._step()
+                self._wake()
+            else:  # a stream that was cancelled tells no news
+                usual = min(WAIT_SECONDS, self.ttl / RENEWALS_PER_TTL)
+                self._monitor.run_in(usual if seconds is None else seconds)
 
-    def _drop(self) -> None:
-        super()._drop()
-        if self.revision and self._needs_revoking():
-            self._contest.leftover = self
+    async def _read_watch(self, on_news: Callable[[], None]) -> float | None:
+        """Handle the news of the key's watch. Return how soon to read it again, unless `on_news` tells."""
+        watch = self._watch
+        if watch is None:
+            span, start = (self.key, b""), self._present_at
+            watch = self._watch = runtime._unstarted(
+                Feed, self._connection, span, start_revision=start, only="delete", on_news=on_news
+            )
+            self._connection.adopt(watch)
+        with suppress(errors.Compacted):
+            if await watch.drain():
+                self._lose(KEY_DELETED)
+            if self._ended.is_set() or not watch.has_reconnected:  # a reconnection may hide a restore
+                return watch.pause_seconds
+        self._present_at = (await self._predecessors()).revision
+        watch._close()
+        self._watch = None
+        return 0
 
-    def _abandon(self) -> None:
-        """Unless the closer itself holds the lock, report a loss, and leave the rest of the TTL to stop."""
-        attempt = None if self._ended.is_set() or self._connection.is_exiting else self._attempt
-        is_own = attempt and attempt in recall(self._contest, attempt.task) and not self.is_held_elsewhere
-        if attempt and (attempt.is_block or not is_own):
-            self._is_left_to_expire = True
-            self._lose("its client was closed while it was in use")
-        super()._abandon()
-
-    async def _shut_down(self, deadline: Deadline) -> None:
-        if not self._is_left_to_expire:
-            await super()._shut_down(deadline)
-
-    def _wake(self) -> None:
-        """End the wait of the contender or the monitor."""
-        if self._watch is not None:
-            self._watch._close()
-
-    def _error(self) -> errors.LockLost:
-        what = self._title if self._attempt else f"the place in the queue of {self._title}"
-        return errors.LockLost(f"{what} is lost: {self._loss}")
+    def _wind_up(self) -> None:
+        super()._wind_up()
+        if self._monitor is not None:
+            self._monitor.cancel()
 
 
 class Contest:
@@ -207,12 +180,23 @@ class Contest:
         self.connection, self.value, self.ttl = connection, value, ttl
         self.prefix, self.title, self.size = name + b"/", title_of("lock", name), 1
         self.claim_type = Claim
-        self.leftover: Claim | None = None  # its key may outlast an outage
 
     async def holders(self, deadline: Deadline | None = None) -> RangeResult:
         read = txn.get(self.prefix, prefix=True, limit=self.size, sort_by="create_revision")
         deadline = deadline or self.connection.deadline()
-        return read.decode(await self.connection.call(RANGE, read.request, deadline))
+        holders = read.decode(await self.connection.call(RANGE, read.request, deadline))
+        self.check_leases(holders.items)
+        return holders
+
+    def check_leases(self, items: list[KeyValue]) -> None:
+        """Raise Conflict for a key that would never go. It cannot be skipped, since it may be a holder's."""
+        for item in items:
+            if not item.lease:
+                raise errors.Conflict(
+                    f"{self.title} needs its prefix for itself, but {title_of('the key', item.key)} has no "
+                    "lease: choose another name, or delete that key if it is a holder's that has stopped",
+                    ABORTED,
+                )
 
     async def timeout_error(self, timeout: float | None) -> errors.LockTimeout:
         """Return the error, with the names of the holders if the cluster tells them soon."""
@@ -221,19 +205,13 @@ class Contest:
             cause += _naming((await self.holders(self.connection.cleanup_deadline())).items)
         return errors.LockTimeout(cause, DEADLINE_EXCEEDED_CODE)
 
-    async def revoke_leftover(self) -> None:
-        """Remove our key from before an outage. A new leader restarts its TTL, and we would wait for it."""
-        if (claim := self.leftover) is not None:
-            await claim._try_to_revoke(Deadline(REVOKE_SECONDS_MIN))
-            if claim._is_revoked or claim._inherited:
-                self.leftover = None
-
 
 class Contender(Turn):
     """One call of `acquire`, until its release. Those that share a lock object take turns in `line`."""
 
-    def __init__(self, contest: Contest, line: list[Turn]) -> None:
+    def __init__(self, contest: Contest, line: list[Turn], *, is_block: bool) -> None:
         super().__init__(line, contest.size)
+        self.caller, self.asked_at, self.is_block = runtime.current_task(), monotonic_ns(), is_block
         self.claim: Claim | None = None
         self.error: errors.EtcdError | None = None  # why the wait was cancelled
         self._contest = contest
@@ -253,7 +231,6 @@ class Contender(Turn):
             self.claim = claim
             try:
                 await claim._start()
-                await contest.revoke_leftover()
                 if await claim.win(contest.value, deadline):
                     return claim
                 if deadline.passed():
@@ -284,7 +261,7 @@ class Contender(Turn):
             self.error = error
             self.wake()
             if self.claim is not None:
-                self.claim._ended.set()
+                self.claim._end()
         return self.is_cancelled()
 
     async def withdraw(self) -> None:

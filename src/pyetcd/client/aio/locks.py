@@ -1,136 +1,116 @@
-"""Locks and elections, as programs see them.
-
-`lock_protocol` has the protocol with etcd. `client.ownership` decides whose slot a call means.
-"""
+"""The lock object, which makes acquisitions. `lock_protocol` has the protocol with etcd."""
 
 from __future__ import annotations
 
 import os
-from collections import deque
-from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
-from copy import copy
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Literal, Self, overload
+from typing import Any, Literal, cast, overload
+from weakref import WeakKeyDictionary
 
-from pyetcd.client import errors, forks, ownership, txn
+from pyetcd.client import errors, forks, txn
 from pyetcd.client.aio import runtime
+from pyetcd.client.aio.acquisition import AsyncAcquisition
 from pyetcd.client.aio.block_exit import BlockExit
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import OnLost, to_callback
 from pyetcd.client.aio.lock_protocol import Claim, Contender, Contest
-from pyetcd.client.aio.observer import AsyncObserver
 from pyetcd.client.aio.owned import Finally
 from pyetcd.client.aio.turns import Turn
-from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
+from pyetcd.client.arguments import Data, Ttl, to_bytes, to_key, to_ttl, to_wait
 from pyetcd.client.deadlines import CancellableDeadline
-from pyetcd.client.ownership import Attempt, Caller
 from pyetcd.client.results import KeyValue
 from pyetcd.proto.errors import CANCELED_CODE
 
-_UNCLEAR = "may have several users: call from the one that acquired it, or name it with `on_behalf_of`"
+_REMEDY = (
+    "is not acquired by this thread or task: to use it in another, pass on what its `with` block yields, "
+    "or its `acquisition` after `acquire()`"
+)
 
 
-class _Slot(Contender):
-    """The contender of one attempt."""
-
-    def __init__(self, lock: AsyncLock, attempt: Attempt) -> None:
-        super().__init__(lock._contest, lock._queue())
-        self.attempt, self._slots = attempt, lock._slots
-
-    def drop(self) -> None:
-        self._slots.pop(self.attempt, None)
-        self.attempt.is_over = True
-        self.step_aside()
-
-
-def _new_release(choose: Callable[[AsyncLock], _Slot | None]) -> Callable[..., Any]:
-    """Return a method that releases the slot which `choose` returns."""
-    chosen: list[_Slot | None] = []  # so that an exception never gives up a second one
+def _new_exit(task: object, since: int) -> Callable[..., Any]:
+    """Return a method that ends the block which `task` has entered after that moment."""
+    chosen: list[AsyncAcquisition | None] = []  # so that an exception never gives up a second one
 
     def give_up(lock: AsyncLock) -> None:
-        if slot := chosen[0] if chosen else choose(lock):
-            slot.drop()
+        if acquisition := chosen[0] if chosen else lock._block_to_leave(task, since):
+            acquisition._drop()
 
-    async def release(lock: AsyncLock, kind: type[BaseException] | None = None, *exception: object) -> None:
-        while True:
-            chosen[:] = [slot := choose(lock)]
-            if slot is None:
-                raise lock._refusal()
-            with Finally(slot.drop):
-                if entry := lock._slots.pop(slot.attempt, None):  # unless another caller has been faster
-                    slot.attempt.is_over = True
-                    if slot.attempt in (lock._caller() or ()):  # later child tasks mean the slot before it
-                        lock._remember(lock._unfinished())
-                    return await entry[1]._leave_block(has_raised=kind is not None)
+    async def leave(lock: AsyncLock, kind: type[BaseException] | None = None, *exception: object) -> None:
+        chosen[:] = [acquisition := lock._block_to_leave(task, since)]
+        if acquisition is None:
+            raise RuntimeError(f"{lock._contest.title} is in no `with` block of this thread or task")
+        await acquisition._release(has_raised=kind is not None)
 
-    return runtime.guarded(release, give_up)
+    return runtime.guarded(leave, give_up)
 
 
-class AsyncLock:
-    """A fair, distributed lock. A `with` block holds it or raises.
+class AsyncLock[Held: AsyncAcquisition = AsyncAcquisition]:
+    """A fair, distributed lock. A `with` block holds it or raises, and yields its acquisition.
 
-    A holder can lose the lock at any time, for example during a long pause. Protect writes to etcd with
-    `guard`, and writes to other systems with `revision`. The lock is not reentrant. Threads or tasks that
-    share this object take turns.
+    The lock is not reentrant. Threads or tasks that share this object take turns. For each of them, `guard`,
+    `release` and the like stand for the latest acquisition that it has made itself, and not released.
     """
 
     _is_exclusive = True
-    _name: object = None  # for which this object acts
 
     def __init__(
         self,
         client: AsyncKeySpace,
         name: Data,
         value: Data,
-        ttl: int,
+        ttl: Ttl,
         timeout: float | None,
         on_lost: OnLost | None,
     ) -> None:
-        name, value, ttl = to_key(name, "name"), to_bytes(value, "value"), to_integer(ttl, "ttl", 1)
-        self._client = client
-        self._contest = Contest(client._connection, name, value, ttl)
+        name, value = to_key(name, "name"), to_bytes(value, "value")
+        self._contest = Contest(client._connection, name, value, to_ttl(ttl))
         self._timeout = to_wait(timeout)
         self._on_lost = to_callback(on_lost)
-        self._slots: dict[Attempt, tuple[_Slot, Claim]] = {}  # the oldest is first
-        self._recent: deque[Attempt] = deque(maxlen=2)
+        self._acquisitions: dict[Contender, Held] = {}  # the unreleased ones, with the oldest first
+        self._has_won: WeakKeyDictionary[object, bool] = WeakKeyDictionary()  # each caller's latest attempt
         self._queues: dict[int, list[Turn]] = {}  # by process, because a fork copies the contenders
+        self._stopped = runtime.Flag()
+
+    @property
+    def acquisition(self) -> Held:
+        """The caller's acquisition, which it may hand to any thread or task."""
+        acquisition = self._own(runtime.current_task())
+        acquisition._claim.is_handed_out = True
+        return acquisition
 
     @property
     def held(self) -> bool:
-        """Whether the caller's latest attempt holds the lock, as far as is known without a call."""
-        claims = self._meant(caller := self._caller())
-        return bool(claims) and (not caller or caller[-1].has_won) and not any(each.lost for each in claims)
+        """Whether the caller's latest attempt holds the lock, or if it has made none, anybody's."""
+        caller = runtime.current_task()
+        if caller not in self._has_won:
+            return any(each.held for each in self._acquisitions.copy().values())
+        own = self._made_by(caller)
+        return self._has_won[caller] and bool(own) and own[-1].held
 
     @property
     def revision(self) -> int:
         """The fencing token. It is greater than that of every earlier holder."""
-        return self._acquired().revision
+        return self._own(runtime.current_task()).revision
 
     @property
     def guard(self) -> txn.Condition:
-        """A transaction condition that holds only as long as this acquisition does."""
-        return self._acquired().guard
+        """A transaction condition that holds only as long as the caller's acquisition does."""
+        return self._own(runtime.current_task()).guard
 
     @property
     def key(self) -> bytes:
         """The key that represents this holder in etcd."""
-        return self._acquired().key
-
-    def on_behalf_of(self, name: Hashable) -> Self:
-        """Return a view whose calls mean the acquisition of `name`, in whichever thread or task they run."""
-        view = copy(self)
-        view._name = (name,)  # so that even None is a name
-        return view
+        return self._own(runtime.current_task()).key
 
     def check(self) -> None:
         """Raise LockLost if the lock is lost."""
-        self._acquired().check()
+        self._own(runtime.current_task()).check()
 
-    async def wait_lost(self, timeout: float | None = None) -> bool:
+    @runtime.eager
+    def wait_lost(self, timeout: float | None = None) -> Awaitable[bool]:
         """Wait until the lock is lost or released, for at most `timeout` seconds. Return True if lost."""
-        is_lost = await self._acquired().wait_lost(timeout)
-        self._meant(self._caller())  # notes that the caller has seen it
-        return is_lost
+        return self._own(runtime.current_task()).wait_lost(timeout)
 
     async def holder(self) -> KeyValue | None:
         """Return the key of whoever holds the lock now. Its value is the name that the holder gave."""
@@ -148,16 +128,21 @@ class AsyncLock:
 
         Raise LockTimeout after `timeout` seconds, which default to those of the lock. An outage is waited out
         for as long, and then raises Unavailable. So does a cluster that this client has never reached.
-        Raise Cancelled after a call of `cancel`. With `blocking=False`, this is `try_acquire()`.
+        Raise Cancelled after a call of `cancel`, and Conflict for a key without a lease under the lock's
+        name. With `blocking=False`, this is `try_acquire()`.
         """
         if not blocking and timeout is not None:
             raise ValueError("acquire takes no timeout with blocking=False")
-        return self._acquire(self._begin(), timeout) if blocking else self.try_acquire()
+        return self._revision_of(self._begin(), timeout) if blocking else self.try_acquire()
 
-    async def _acquire(self, attempts: list[Attempt], timeout: float | None) -> int:
+    async def _revision_of(self, contender: Contender, timeout: float | None) -> int:
+        acquisition = await self._acquire(contender, timeout)
+        return acquisition._claim.revision
+
+    async def _acquire(self, contender: Contender, timeout: float | None) -> Held:
         timeout = self._timeout if timeout is None else timeout
-        if revision := await self._win(attempts, timeout):
-            return revision
+        if acquisition := await self._win(contender, timeout):
+            return acquisition
         raise await self._contest.timeout_error(timeout)
 
     @runtime.eager
@@ -165,8 +150,8 @@ class AsyncLock:
         """Like `acquire`, but return whether the lock was acquired. By default, do not wait for it."""
         return self._try_acquire(self._begin(), timeout)
 
-    async def _try_acquire(self, attempts: list[Attempt], timeout: float | None) -> bool:
-        return await self._win(attempts, timeout) > 0
+    async def _try_acquire(self, contender: Contender, timeout: float | None) -> bool:
+        return await self._win(contender, timeout) is not None
 
     def cancel(self) -> bool:
         """Make the calls that are waiting to acquire this object raise Cancelled. Return whether any was.
@@ -178,165 +163,125 @@ class AsyncLock:
     @runtime.eager
     def release(self) -> Awaitable[None]:
         """Release the lock. Raise LockLost if it was lost before. If etcd is unreachable, it expires."""
-        caller = self._caller()
-        release: Callable[..., Awaitable[None]] = _new_release(lambda lock: lock._slot_to_release(caller))
-        return release(self)
+        return self._release(runtime.current_task())
 
-    async def __aenter__(self) -> Self:
+    async def _release(self, caller: object) -> None:
+        acquisition = self._own(caller)
+        self._has_won[caller] = True  # `held` now means the acquisition before this one
+        await acquisition.release()
+
+    async def __aenter__(self) -> Held:
         if type(self).acquire is AsyncLock.acquire:
-            await self._acquire(self._begin(is_block=True), None)
-        else:  # a subclass relies on being called
-            await self.acquire()
-            if (slot := self._slot_to_release(self._caller())) is None:
-                raise self._refusal()
-            slot.attempt.is_block = True
-        return self
+            return await self._acquire(self._begin(is_block=True), None)
+        await self.acquire()  # a subclass relies on being called
+        acquisition = self._own(runtime.current_task())
+        acquisition._claim.is_block = True
+        return acquisition
 
-    __aexit__: Any = BlockExit(lambda *start: _new_release(lambda lock: lock._slot_of_block(*start)))
+    __aexit__: Any = BlockExit(_new_exit)
+
+    def _new_acquisition(self, contender: Contender, claim: Claim, on_release: Callable[[], object]) -> Held:
+        return cast(Held, AsyncAcquisition(contender, claim, on_release))
 
     def _queue(self) -> list[Turn]:
         return self._queues.setdefault(os.getpid(), [])
 
-    def _contenders(self) -> list[_Slot]:
-        return [turn for turn in self._queue().copy() if isinstance(turn, _Slot)]
+    def _contenders(self) -> list[Contender]:
+        return [turn for turn in self._queue().copy() if isinstance(turn, Contender)]
 
-    def _cancel(self, waiters: list[_Slot]) -> bool:
+    def _cancel(self, waiters: list[Contender]) -> bool:
         cause = f"the wait for {self._contest.title} was cancelled"
         # The last goes first, so that none gets its turn meanwhile.
         ended = [waiter.cancel(errors.Cancelled(cause, CANCELED_CODE)) for waiter in waiters[::-1]]
         return any(ended)
 
-    def _caller(self) -> Caller:
+    def _stop(self) -> None:
+        """End all present and future waits, and ask the holder to end its work. This never waits."""
+        self._stopped.set()
+        self.cancel()
+        for acquisition in self._acquisitions.copy().values():
+            acquisition._claim.must_stop.set()
+
+    async def _hold_for(self, work: Callable[[Held], object]) -> None:
+        """Acquire the lock, and keep it until `work` has ended. A loss or `_stop` ends that."""
+        async with self as acquisition:
+            if acquisition.held:
+                await runtime.invoke_until(acquisition._claim.must_stop, work, acquisition)
+
+    def _made_by(self, caller: object) -> list[Held]:
         forks.notice()
-        if self._name is None:
-            return ownership.recall(self._contest, runtime.current_task()) or None
-        attempts = {*self._slots.copy(), *[each.attempt for each in self._contenders()]}
-        return sorted([each for each in attempts if each.name == self._name], key=lambda each: each.asked_at)
+        return [held for contender, held in self._acquisitions.copy().items() if contender.caller is caller]
 
-    def _unfinished(self) -> list[Attempt]:
-        """Return the attempts that wait or have a slot, and that the caller has not merely inherited."""
-        attempts, task = self._caller() or (), runtime.current_task()
-        return [each for each in attempts if (self._name or each.task is task) and not each.is_over]
+    def _own(self, caller: object) -> Held:
+        if own := self._made_by(caller):
+            return own[-1]
+        raise RuntimeError(f"{self._contest.title} {_REMEDY}")
 
-    def _begin(self, *, is_block: bool = False) -> list[Attempt]:
-        """Return the caller's attempts with a new one. This runs in the caller, also under `wait_for`."""
-        self._recent.append(attempt := Attempt(runtime.current_task(), self._name, is_block=is_block))
-        attempt.is_sole = ownership.is_sole(list(self._recent), attempt, self._caller())
-        return self._remember([*self._unfinished(), attempt])
+    def _begin(self, *, is_block: bool = False) -> Contender:
+        """Start an attempt. This runs in the caller, even if another task goes on with it."""
+        forks.notice()
+        contender = Contender(self._contest, self._queue(), is_block=is_block)
+        self._has_won[contender.caller] = False
+        return contender
 
-    def _remember(self, attempts: list[Attempt]) -> list[Attempt]:
-        if self._name is None:
-            ownership.remember(self._contest, attempts)
-        return attempts
-
-    async def _win(self, attempts: list[Attempt], timeout: float | None) -> int:
-        """Take a slot for the last of the caller's attempts. Return its revision, or 0 after `timeout`."""
-        *earlier, attempt = self._remember(attempts)  # another task may be running the call
-        slot = _Slot(self, attempt)
-        deadline = CancellableDeadline(to_wait(timeout), slot.is_cancelled)
+    async def _win(self, contender: Contender, timeout: float | None) -> Held | None:
+        """Return a new acquisition, or None after `timeout`."""
+        deadline = CancellableDeadline(to_wait(timeout), contender.is_cancelled)
+        forget = partial(self._acquisitions.pop, contender, None)
         try:
-            slot.join()
-            await self._depose_lost(earlier)
-            if claim := await slot.contend(deadline):
+            contender.join()
+            if self._stopped.is_set():
+                self.cancel()
+            await self._depose_lost()
+            if claim := await contender.contend(deadline):
                 # These come first, so that `resign` and `close` find either a waiter or a holder.
-                self._slots[attempt], attempt.has_won = (slot, claim), True
-                claim.hold(self._on_lost and partial(self._report_loss, self._on_lost, attempt), attempt)
-                if slot.decide():
-                    self._forget_replaced(earlier)
-                    return claim.revision
-            if slot.error is not None:
-                raise slot.error
-            await slot.withdraw()
-            attempt.is_over = True
-            return 0
+                acquisition = self._acquisitions[contender] = self._new_acquisition(contender, claim, forget)
+                claim.hold(contender.caller, self._on_lost, is_block=contender.is_block)
+                if contender.decide():
+                    self._forget_replaced(contender)
+                    self._has_won[contender.caller] = True
+                    return acquisition
+            if contender.error is not None:
+                raise contender.error
+            self._has_won[contender.caller] = False  # a concurrent attempt of this caller may have won
+            await contender.withdraw()
+            return None
         except BaseException:
-            with Finally(slot.drop):
-                self._slots.pop(attempt, None)
-                attempt.has_won = False
-                await slot.withdraw()
+            with Finally(contender.step_aside):
+                forget()
+                self._has_won[contender.caller] = False
+                await contender.withdraw()
             raise
 
-    def _forget_replaced(self, earlier: list[Attempt]) -> None:
-        """Forget what a fork has copied, and the lock that the winner had lost. A semaphore's slots nest.
+    def _forget_replaced(self, winner: Contender) -> None:
+        """Forget what a fork has copied, and the lock that the winner had lost. A semaphore's slots nest."""
+        for contender, acquisition in self._acquisitions.copy().items():
+            is_replaced = self._is_exclusive and contender is not winner and contender.caller is winner.caller
+            if (is_replaced or acquisition._claim._inherited) and not acquisition._claim.is_block:
+                self._acquisitions.pop(contender, None)
 
-        A winner that has not seen its loss may be a pool's thread, whose earlier job is still at work.
-        """
-        for attempt, (slot, claim) in self._slots.copy().items():
-            is_replaced = self._is_exclusive and attempt in earlier and (attempt.is_known_lost or self._name)
-            if (is_replaced or claim._inherited) and not attempt.is_block:
-                slot.drop()
-
-    async def _depose_lost(self, earlier: list[Attempt]) -> None:
+    async def _depose_lost(self) -> None:
         """End the turns of lost holders outside a block. Raise RuntimeError for a wait for oneself."""
-        for attempt, (slot, claim) in self._slots.copy().items():
-            is_own = attempt.task is runtime.current_task() and (attempt.is_block or attempt in earlier)
-            if claim.lost and not attempt.is_block:
-                await slot.withdraw()
+        for contender, acquisition in self._acquisitions.copy().items():
+            claim = acquisition._claim
+            is_own = contender.caller is runtime.current_task() and (
+                claim.is_block or not claim.is_handed_out
+            )
+            if claim.lost and not claim.is_block:
+                await contender.withdraw()
             elif self._is_exclusive and is_own and not claim._inherited:
                 raise RuntimeError(f"{self._contest.title} is not reentrant: release it first")
 
-    async def _report_loss(self, on_lost: OnLost, attempt: Attempt, error: errors.LeaseLost) -> None:
-        ownership.remember(self._contest, [attempt])
-        await runtime.invoke(on_lost, error)
+    def _block_to_leave(self, task: object, since: int) -> Held | None:
+        """Return the first block that `task` has entered since that moment, as a `with` statement does.
 
-    def _meant(self, caller: Caller) -> list[Claim]:
-        slots = self._slots.copy()
-        claims = {each: slots[each][1] for each in ownership.meant(slots, caller)}
-        for attempt, claim in claims.items():
-            attempt.is_known_lost |= bool(caller) and claim.lost
-        return list(claims.values())
-
-    def _acquired(self) -> Claim:
-        if len(claims := self._meant(self._caller())) == 1:
-            return claims[0]
-        raise RuntimeError(f"{self._contest.title} {_UNCLEAR if claims else 'is not acquired'}")
-
-    def _slot_to_release(self, caller: Caller, *, by_block: bool = False) -> _Slot | None:
-        slots = self._slots.copy()
-        attempt = ownership.released(slots, caller, list(self._recent), by_block=by_block)
-        return slots[attempt][0] if attempt else None
-
-    def _slot_of_block(self, task: object, since: int) -> _Slot | None:
+        A wrapper looks the method up only as it leaves. It means its caller's latest block, or the only one.
+        """
+        blocks = {key: each for key, each in self._acquisitions.copy().items() if each._claim.is_block}
         # A class that has replaced `__aexit__` may have looked up ours long ago, for all its blocks.
         exits = [vars(each)["__aexit__"] for each in type(self).__mro__ if "__aexit__" in vars(each)]
-        slots = self._slots.copy()
-        if isinstance(exits[0], BlockExit) and (attempt := ownership.entered(slots, task, since)):
-            return slots[attempt][0]
-        return self._slot_to_release(self._caller(), by_block=True)
-
-    def _refusal(self) -> RuntimeError:
-        """Return why the caller has no slot to release."""
-        meant = ownership.meant(self._slots.copy(), self._caller())
-        if meant and all(each.is_block for each in meant):  # the block would go on without the lock
-            return RuntimeError(f"{self._contest.title} is held by a `with` block: leave that to release it")
-        return RuntimeError(f"{self._contest.title} {_UNCLEAR if meant else 'is not acquired'}")
-
-
-class AsyncElection(AsyncLock):
-    """A lock whose holder, the leader, publishes a value. A `with` block campaigns, and then resigns."""
-
-    campaign = AsyncLock.acquire
-    leader = AsyncLock.holder
-
-    async def resign(self) -> None:
-        """Give up the leadership as `release` does, or else end a waiting `campaign` as `cancel` does."""
-        caller = self._caller()  # a former leader must not end the campaign of another thread
-        waiters = [each for each in self._contenders() if caller is None or each.attempt in caller]
-        if not all(claim.lost for claim in self._meant(caller)) or not self._cancel(waiters):
-            await self.release()
-
-    async def proclaim(self, value: Data) -> None:
-        """Change the published value without a new election. Raise LockLost if we no longer lead."""
-        claim = self._acquired()
-        claim.check()
-        if not await self._client.txn(txn.when(claim.guard).then(txn.put(claim.key, value, lease=claim))):
-            claim._lose("its key was deleted")
-            claim.check()
-
-    def observe(self) -> AsyncGenerator[KeyValue | None]:
-        """Yield the current leader and then each change. None means that nobody leads.
-
-        Changes in quick succession may be merged into the last one. Closing the generator also ends a
-        wait for the next change.
-        """
-        return AsyncObserver(self._client._connection, self._contest.prefix)
+        entered = [each for each in blocks if each.caller is task and each.asked_at >= since]
+        if entered and isinstance(exits[0], BlockExit):
+            return blocks[entered[0]]
+        own = [each for each in blocks if each.caller is runtime.current_task()]
+        return blocks[(own or list(blocks))[-1]] if own or len(blocks) == 1 else None

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from typing import Any, NoReturn
 
 from pyetcd.client import errors, txn
-from pyetcd.client.aio.connection import Connection
+from pyetcd.client.aio.lock_protocol import Contest
 from pyetcd.client.aio.watch import RANGE, AsyncWatch
 from pyetcd.client.arguments import to_span
 from pyetcd.client.deadlines import CancellableDeadline
@@ -16,9 +16,8 @@ from pyetcd.client.results import KeyValue
 class AsyncObserver(AsyncGenerator[KeyValue | None]):
     """The generator that `observe` returns. Unlike a native one, it can be closed while its reader waits."""
 
-    def __init__(self, connection: Connection, prefix: bytes) -> None:
-        self._connection = connection
-        self._prefix = prefix
+    def __init__(self, contest: Contest) -> None:
+        self._contest = contest
         self._watch: AsyncWatch | None = None
         self._candidates: dict[bytes, KeyValue] = {}
         self._leader: KeyValue | None = None
@@ -57,12 +56,12 @@ class AsyncObserver(AsyncGenerator[KeyValue | None]):
     async def _next_leader(self) -> KeyValue | None:
         """Return the leader after the next batch of changes, or the current one if there is no watch yet."""
         if self._watch is None:
-            connection = self._connection
+            connection, prefix = self._contest.connection, self._contest.prefix
             deadline = CancellableDeadline(connection.config.timeout, lambda: self._closed)
-            read = txn.get(self._prefix, prefix=True)
+            read = txn.get(prefix, prefix=True)
             listed = read.decode(await connection.call(RANGE, read.request, deadline))
             self._candidates = {item.key: item for item in listed.items}
-            self._watch = await AsyncWatch(connection, to_span(self._prefix, True, None), listed.revision + 1)
+            self._watch = await AsyncWatch(connection, to_span(prefix, True, None), listed.revision + 1)
         else:
             for event in await self._watch.batch():
                 if event.type == "put":
@@ -71,4 +70,6 @@ class AsyncObserver(AsyncGenerator[KeyValue | None]):
                     del self._candidates[event.key]
             if self._watch.closed:  # with the client
                 self._closed = True
-        return min(self._candidates.values(), key=lambda item: item.create_revision, default=None)
+        leader = min(self._candidates.values(), key=lambda item: item.create_revision, default=None)
+        self._contest.check_leases([leader] if leader else [])
+        return leader

@@ -20,7 +20,7 @@ from pyetcd.client.aio.lasting_lease import LastingLease
 from pyetcd.client.aio.owned import Owned, drops_on_error
 from pyetcd.client.aio.registered_key import RegisteredKey
 from pyetcd.client.aio.workers import Job
-from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_seconds
+from pyetcd.client.arguments import Data, Ttl, to_bytes, to_key, to_seconds, to_ttl
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX
 from pyetcd.net.dialing import Deadline
@@ -51,13 +51,13 @@ class AsyncRegistration(Owned):
         client: AsyncKeySpace,
         key: Data,
         value: Data,
-        ttl: int,
+        ttl: Ttl,
         timeout: float | None,
         on_connected: OnState | None = None,
         on_registered: OnState | None = None,
     ) -> None:
         self.key = to_key(key)
-        value, ttl = to_bytes(value, "value"), to_integer(ttl, "ttl", 1)
+        value, ttl = to_bytes(value, "value"), to_ttl(ttl)
         self._connection = client._connection
         self._timeout = self._connection.config.timeout + ttl if timeout is None else to_seconds(timeout)
         self._ended = runtime.Flag()

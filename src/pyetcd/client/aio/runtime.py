@@ -13,6 +13,7 @@ import threading
 import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from contextlib import suppress
 from functools import partial, update_wrapper, wraps
 from math import inf
 from types import MethodType
@@ -81,6 +82,13 @@ def current_reactor() -> object:
 def _is_gone(reactor: object) -> bool:
     """Return whether the tasks that belong to `reactor` can never run again."""
     return isinstance(reactor, _Reactor) and reactor.loop.is_closed()
+
+
+def call_in(reactor: object, function: Callable[[], None]) -> None:
+    """Have the event loop of `reactor` call `function`, unless it has ended. Any thread may call this."""
+    assert isinstance(reactor, _Reactor)
+    with suppress(RuntimeError):  # the loop is closed
+        reactor.loop.call_soon_threadsafe(function)
 
 
 class _Inbox:
@@ -201,10 +209,9 @@ class Bell:
 class Flag:
     """Like `threading.Event`: its `wait` has a timeout, and any thread may set it."""
 
-    def __init__(self) -> None:
-        import asyncio
+    _event: asyncio.Event  # of `_loop`
 
-        self._event = asyncio.Event()
+    def __init__(self) -> None:
         self._is_set = False
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -217,7 +224,10 @@ class Flag:
             self._loop.call_soon_threadsafe(self._event.set)
 
     async def wait(self, seconds: float | None) -> bool:
-        self._loop = _reactor().loop
+        import asyncio
+
+        if self._loop is not (loop := _reactor().loop):
+            self._event, self._loop = asyncio.Event(), loop
         return self._is_set or await _within(seconds, self._event.wait()) or self._is_set
 
 
@@ -388,6 +398,26 @@ async def invoke[T](callback: Callable[[T], object], argument: T) -> None:
     result = callback(argument)
     if isawaitable(result):
         await result
+
+
+async def invoke_until[T](flag: Flag, callback: Callable[[T], object], argument: T) -> None:
+    """Like `invoke`, but cancel the call when `flag` is set, and return once it has ended."""
+    import asyncio
+
+    async def cancel_at_flag() -> None:
+        await flag.wait(None)
+        scope.reschedule(0)
+
+    try:
+        async with asyncio.timeout(None) as scope:
+            canceller = spawn(cancel_at_flag, "pyetcd-canceller")
+            try:
+                await invoke(callback, argument)
+            finally:
+                canceller.cancel()
+    except TimeoutError:
+        if not scope.expired():
+            raise
 
 
 async def result_of(function: Callable[[], object]) -> object:

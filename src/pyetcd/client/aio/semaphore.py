@@ -10,17 +10,19 @@ only the oldest waiter of each client watches, and the others wait in the proces
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from weakref import WeakValueDictionary
 
 from pyetcd.client import errors, txn
 from pyetcd.client.aio import runtime
+from pyetcd.client.aio.acquisition import AsyncAcquisition
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import OnLost
-from pyetcd.client.aio.lock_protocol import ENQUEUE, Claim, title_of
+from pyetcd.client.aio.lock_protocol import ENQUEUE, Claim, Contender, title_of
 from pyetcd.client.aio.locks import AsyncLock
 from pyetcd.client.aio.owned import Finally
 from pyetcd.client.aio.turns import Turn
-from pyetcd.client.arguments import Data, to_integer, to_key, to_span
+from pyetcd.client.arguments import Data, Ttl, to_integer, to_key, to_span
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.client.semaphores import name_and_size, queue_of
@@ -84,10 +86,18 @@ class _SemaphoreClaim(Claim):
             cause = f"is in use with size {other_size}, not {self._size}: all its users must agree"
         else:
             cause = f"needs its prefix for itself, but a lock or other data has {title_of('the key', key)}"
-        return errors.Conflict(f"{self._title} {cause}", ABORTED)
+        return errors.Conflict(f"{self.title} {cause}", ABORTED)
 
 
-class AsyncSemaphore(AsyncLock):
+class AsyncSlot(AsyncAcquisition):
+    """One acquisition of a semaphore. Its `revision` fences nobody: an earlier holder may still hold."""
+
+    async def holders(self) -> list[KeyValue]:
+        """Return the keys of all who hold it now, oldest first. Their values are the names that they gave."""
+        return (await self._contest.holders()).items
+
+
+class AsyncSemaphore(AsyncLock[AsyncSlot]):
     """A fair, distributed lock that has up to `size` holders. Acquiring raises Conflict for another size.
 
     Threads or tasks may share this object, and each acquisition takes one slot. `revision` gives the order
@@ -102,7 +112,7 @@ class AsyncSemaphore(AsyncLock):
         name: Data,
         size: int,
         holder: Data,
-        ttl: int,
+        ttl: Ttl,
         timeout: float | None,
         on_lost: OnLost | None,
     ) -> None:
@@ -114,3 +124,8 @@ class AsyncSemaphore(AsyncLock):
     async def holders(self) -> list[KeyValue]:
         """Return the keys of all who hold it now, oldest first. Their values are the names that they gave."""
         return (await self._contest.holders()).items
+
+    def _new_acquisition(
+        self, contender: Contender, claim: Claim, on_release: Callable[[], object]
+    ) -> AsyncSlot:
+        return AsyncSlot(contender, claim, on_release)

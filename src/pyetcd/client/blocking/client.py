@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Callable, Generator, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Literal, Self, Unpack, overload
 
 from pyetcd.client import codec, errors, txn
@@ -14,29 +13,35 @@ from pyetcd.client.arguments import (
     HasLeaseId,
     PageOptions,
     RangeOptions,
+    Ttl,
     to_bytes,
     to_integer,
     to_key,
     to_span,
+    to_ttl,
 )
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
-from pyetcd.client.blocking.transaction import SnapshotCompacted, Transaction
+from pyetcd.client.blocking.transaction import Transaction, transact
 from pyetcd.client.blocking.watch import RANGE, Watch
 from pyetcd.client.config import Config, Options, merge
-from pyetcd.client.policy import RESPONDS, Rpc, backoff
+from pyetcd.client.policy import RESPONDS, Rpc
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
 from pyetcd.client.txn import Condition, Operation, Txn, TxnResult
-from pyetcd.proto.errors import ABORTED
 
 if TYPE_CHECKING:
     from pyetcd.client.blocking.admin import Auth, Cluster, Maintenance
     from pyetcd.client.blocking.callbacks import OnState
+    from pyetcd.client.blocking.counter import Counter
+    from pyetcd.client.blocking.election import Election
     from pyetcd.client.blocking.leases import Lease, Leases, OnLost
-    from pyetcd.client.blocking.locks import Election, Lock
+    from pyetcd.client.blocking.locks import Lock
     from pyetcd.client.blocking.mirror import Mirror, OnChange
     from pyetcd.client.blocking.registration import Registration
     from pyetcd.client.blocking.semaphore import Semaphore
+    from pyetcd.client.blocking.settings import Settings
+    from pyetcd.client.blocking.shards import Shards
+    from pyetcd.client.blocking.work_queue import Queue
 
 
 LOCAL_RANGE = Rpc("KV/Range", RESPONDS, repeatable=True)
@@ -47,7 +52,7 @@ READ_ONLY_TXN = Rpc("KV/Txn", repeatable=True)
 COMPACT = Rpc("KV/Compact")
 PAGE_SIZE = 1000
 LOCK_TTL = 10
-CONFLICT_PAUSE_SHARE = 0.1  # of the usual back-off, because a conflict is over within a commit
+RECEIPTS = b"receipts/"
 
 
 def connect(endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> Client:
@@ -221,7 +226,7 @@ class Client(runtime.Startable):
         value: Data,
         *,
         lease: HasLeaseId | int | None = None,
-        ttl: int | None = None,
+        ttl: Ttl | None = None,
         keep_lease: bool = False,
         previous: bool = False,
         timeout: float | None = None,
@@ -234,7 +239,14 @@ class Client(runtime.Startable):
             if lease or keep_lease:
                 raise ValueError("pass only one of lease, ttl and keep_lease")
             key, value = to_key(key), to_bytes(value, "value")
-            lease = self.leases.grant(ttl, timeout=timeout)
+            seconds = to_ttl(ttl)
+            return self.leases._write_with(
+                [seconds],
+                lambda leases: self.put(
+                    key, value, lease=leases[seconds], previous=previous, timeout=timeout
+                ),
+                timeout,
+            )
         operation = txn.put(key, value, lease=lease, keep_lease=keep_lease, previous=previous)
         return self._run(PUT, operation, timeout)
 
@@ -265,9 +277,24 @@ class Client(runtime.Startable):
         return self._run(TXN if transaction.writes else READ_ONLY_TXN, transaction, timeout)
 
     def create(
-        self, key: Data, value: Data, *, lease: HasLeaseId | int | None = None, timeout: float | None = None
+        self,
+        key: Data,
+        value: Data,
+        *,
+        lease: HasLeaseId | int | None = None,
+        ttl: Ttl | None = None,
+        timeout: float | None = None,
     ) -> bool:
-        """Set a key only if it does not exist. Return whether it was set."""
+        """Set a key only if it does not exist, as `put` would. Return whether it was set."""
+        if ttl is not None:
+            if lease:
+                raise ValueError("pass only one of lease and ttl")
+            key, value, seconds = to_key(key), to_bytes(value, "value"), to_ttl(ttl)
+            return self.leases._write_with(
+                [seconds],
+                lambda leases: self.create(key, value, lease=leases[seconds], timeout=timeout),
+                timeout,
+            )
         transaction = txn.when(txn.missing(key)).then(txn.put(key, value, lease=lease))
         return bool(self.txn(transaction, timeout=timeout))
 
@@ -296,6 +323,7 @@ class Client(runtime.Startable):
         self,
         function: Callable[[Transaction], T],
         *conditions: Condition,
+        once: bool | Data = False,
         timeout: float | None = None,
     ) -> T:
         """Call `function` with a transaction, commit its writes atomically, and return its result.
@@ -305,19 +333,17 @@ class Client(runtime.Startable):
 
         The commit also depends on `conditions`, such as `lock.guard`. If one of them fails, nothing is
         written, and ConditionFailed is raised.
+
+        With `once`, a commit that gets no answer is applied exactly once. For that, it keeps a key under
+        `receipts/`, or under the prefix that `once` names. Unless you pass a `timeout`, it then waits for the
+        cluster until it knows the outcome.
         """
-        required = txn.when(*conditions) if conditions else None
-        deadline, conflicts = self._connection.deadline(timeout), 0
-        while True:
-            transaction = Transaction(self, timeout)
-            with suppress(SnapshotCompacted):
-                result = function(transaction)
-                if transaction._commit(required):
-                    return result
-            conflicts += 1
-            runtime.sleep(deadline.cap(backoff(conflicts) * CONFLICT_PAUSE_SHARE))
-            if deadline.passed():
-                raise errors.Conflict(f"other writers changed the keys in all {conflicts} attempts", ABORTED)
+        receipt = None
+        if once is not False:
+            from pyetcd.client.blocking.receipt import Receipt
+
+            receipt = Receipt(self._connection, RECEIPTS if once is True else to_key(once, "once"), timeout)
+        return transact(self, function, txn.when(*conditions) if conditions else None, receipt, timeout)
 
     # Watches, leases and locks
 
@@ -344,7 +370,7 @@ class Client(runtime.Startable):
         items, after = [item for page in pages for item in page.items], pages[0].revision + 1
         return items, self.watch(prefix, prefix=True, start_revision=after, previous=previous)
 
-    def lease(self, ttl: int, *, on_lost: OnLost | None = None) -> Lease:
+    def lease(self, ttl: Ttl, *, on_lost: OnLost | None = None) -> Lease:
         """Grant a lease and keep it alive. Its keys outlive this process by at most `ttl` seconds."""
         from pyetcd.client.blocking.leases import Lease
 
@@ -355,7 +381,7 @@ class Client(runtime.Startable):
         name: Data,
         *,
         holder: Data = b"",
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_lost: OnLost | None = None,
     ) -> Lock:
@@ -374,7 +400,7 @@ class Client(runtime.Startable):
         size: int,
         *,
         holder: Data = b"",
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_lost: OnLost | None = None,
     ) -> Semaphore:
@@ -388,12 +414,12 @@ class Client(runtime.Startable):
         name: Data,
         value: Data = b"",
         *,
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_lost: OnLost | None = None,
     ) -> Election:
         """Return an election, to observe it or to campaign with `value`. The options are those of `lock`."""
-        from pyetcd.client.blocking.locks import Election
+        from pyetcd.client.blocking.election import Election
 
         return Election(self, name, value, ttl, timeout, on_lost)
 
@@ -424,7 +450,7 @@ class Client(runtime.Startable):
         key: Data,
         value: Data,
         *,
-        ttl: int = LOCK_TTL,
+        ttl: Ttl = LOCK_TTL,
         timeout: float | None = None,
         on_connected: OnState | None = None,
         on_registered: OnState | None = None,
@@ -441,6 +467,51 @@ class Client(runtime.Startable):
             Registration, self, key, value, ttl, timeout, on_connected, on_registered
         )
         return registration._hand_over("register")
+
+    # Recipes
+
+    def queue(self, name: Data, *, attempts: int = 5, ttl: Ttl = LOCK_TTL, remember: Ttl = 3600) -> Queue:
+        """Return a work queue. Its keys lie under `<name>/`.
+
+        A job is set aside after `attempts` failures. A crashed worker's job is free after `ttl` seconds.
+        For `remember` seconds after a job is finished, putting its ID again does nothing.
+        """
+        from pyetcd.client.blocking.work_queue import Queue
+
+        return Queue(self, name, attempts, ttl, remember)
+
+    def shards(self, name: Data, count: int, *, holder: Data = b"", ttl: Ttl = LOCK_TTL) -> Shards:
+        """Return a worker, not yet running, for its part of `count` shards. `ttl` is that of `lock`."""
+        from pyetcd.client.blocking.shards import Shards
+
+        return Shards(self, name, count, holder, ttl)
+
+    def settings[T](
+        self,
+        prefix: Data,
+        model: type[T],
+        *,
+        on_change: Callable[[T], object] | None = None,
+        on_error: Callable[[errors.BadSetting], object] | None = None,
+        timeout: float | None = None,
+    ) -> Settings[T]:
+        """Load the key `<prefix><field>` into each field of a dataclass or a pydantic model, and follow them.
+
+        Raise BadSetting if a field has neither a good value nor a default. `on_change` is called in the
+        background with each later instance, and `on_error` for each bad value. `timeout` is that of `mirror`.
+        """
+        from pyetcd.client.blocking.settings import Settings
+
+        settings: Settings[T] = runtime._unstarted(
+            Settings, self, prefix, model, on_change, on_error, timeout
+        )
+        return settings._hand_over("settings")
+
+    def counter(self, name: Data) -> Counter:
+        """Return a counter that stays exact if answers are lost. Its keys lie under `<name>/`."""
+        from pyetcd.client.blocking.counter import Counter
+
+        return Counter(self, name)
 
     # Administration
 

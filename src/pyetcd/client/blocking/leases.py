@@ -3,6 +3,9 @@
 
 A renewal counts from the moment it was sent, which is before the server restarts the TTL. So a holder that is
 cut off considers its lease lost before the server lets it expire.
+
+No lease has a thread or task of its own. Shared workers renew it, and revoke it after an outage. They may all
+be waiting for the cluster when its TTL ends, so one further worker does nothing but watch the clock.
 """
 
 from __future__ import annotations
@@ -11,18 +14,18 @@ import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from math import inf
 from time import monotonic
 from typing import NoReturn, Self
 from weakref import WeakValueDictionary
 
 from pyetcd.client import errors, forks
 from pyetcd.client.admin_results import LeaseInfo
-from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
+from pyetcd.client.arguments import HasLeaseId, Ttl, to_lease_id, to_ttl, to_wait
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking.callbacks import checked
+from pyetcd.client.blocking.callbacks import call_back, checked
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.blocking.owned import Owned, drops_on_error
+from pyetcd.client.blocking.workers import Job
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
@@ -35,6 +38,7 @@ RENEW = Rpc("Lease/LeaseKeepAlive", repeatable=True)  # a stream of one message 
 TIME_TO_LIVE = Rpc("Lease/LeaseTimeToLive", repeatable=True)
 LIST = Rpc("Lease/LeaseLeases", repeatable=True)
 RENEWALS_PER_TTL = 3
+ATTEMPT_SECONDS_MAX = 10.0  # of a renewal, because other leases may be waiting for its worker
 REVOKE_SECONDS_MIN = 1.0
 CLIENT_CLOSED = "the client was closed"
 ENDED = "it has expired or was revoked"
@@ -53,14 +57,14 @@ class Leases:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    def grant(self, ttl: int, *, timeout: float | None = None) -> int:
+    def grant(self, ttl: Ttl, *, timeout: float | None = None) -> int:
         """Create a lease that expires after `ttl` seconds unless it is renewed. Return its ID."""
         return self._grant(ttl, self._connection.deadline(timeout))
 
-    def _grant(self, ttl: int, deadline: Deadline) -> int:
+    def _grant(self, ttl: Ttl, deadline: Deadline) -> int:
         lease = int.from_bytes(os.urandom(8)) >> 1 or 1
         try:
-            self._connection.ask(GRANT, "LeaseGrant", deadline, ID=lease, TTL=to_integer(ttl, "ttl", 1))
+            self._connection.ask(GRANT, "LeaseGrant", deadline, ID=lease, TTL=to_ttl(ttl))
         except errors.InvalidRequest as error:
             if error.message != LEASE_EXISTS.message:  # otherwise an earlier attempt has succeeded
                 raise
@@ -99,6 +103,38 @@ class Leases:
         response = self._connection.ask(LIST, "LeaseLeases")
         return [lease.number("ID") for lease in response.children("leases")]
 
+    def _write_with[T](
+        self, ttls: Iterable[int], write: Callable[[dict[int, int]], T], timeout: float | None
+    ) -> T:
+        """Call `write` with a new lease for each TTL. Revoke them if it returns false, or has no effect."""
+        leases: dict[int, int] = {}
+        unused: Iterable[int] = ()
+        try:
+            for ttl in ttls:
+                leases[ttl] = self.grant(ttl, timeout=timeout)
+            result = write(leases)
+            unused = () if result else leases.values()
+            return result
+        except errors.OutcomeUnknown:
+            raise
+        except errors.NoSpace:  # Go etcd may have applied the write, and a revocation would delete its key
+            with suppress(errors.EtcdError):
+                infos = [self.info(lease, keys=True) for lease in leases.values()]
+                unused = [info.id for info in infos if info and not info.keys]
+            raise
+        except errors.EtcdError:
+            unused = leases.values()
+            raise
+        finally:
+            for lease in unused:
+                self._discard(lease)
+
+    def _discard(self, lease_id: int) -> None:
+        """Revoke a lease. If the cluster does not answer soon, go on trying in the background."""
+        lease = runtime._unstarted(Lease, self._connection, 1)
+        lease._id = lease_id
+        lease._discard()
+
 
 class Lease(Owned):
     """A lease that is renewed in the background until it is revoked or lost.
@@ -108,8 +144,11 @@ class Lease(Owned):
     process that created it: a forked child neither renews nor revokes it.
     """
 
-    def __init__(self, connection: Connection, ttl: int, on_lost: OnLost | None = None) -> None:
-        self.ttl = to_integer(ttl, "ttl", 1)
+    _renewal: Job  # once it is granted
+    _expiry: Job
+
+    def __init__(self, connection: Connection, ttl: Ttl, on_lost: OnLost | None = None) -> None:
+        self.ttl = to_ttl(ttl)
         self._connection = connection
         self._calls = Leases(connection)
         self._on_lost = to_callback(on_lost)
@@ -117,8 +156,9 @@ class Lease(Owned):
         self._expires_at = float("inf")
         self._ended = runtime.Flag()
         self._loss: str | None = None
+        self._problem = ""  # of the last renewal
         self._reactor: object = None  # in which it is renewed
-        self._inherited = self._is_revoked = self._is_dropped = False
+        self._inherited = self._is_revoked = self._is_dropped = self._has_reported = False
         super().__init__()
 
     def __reduce__(self) -> NoReturn:
@@ -195,65 +235,73 @@ class Lease(Owned):
 
     def _stop_renewals(self) -> None:
         self._notice_expiry()
+        self._end()
+
+    def _end(self) -> None:
+        """Stop renewing. This never waits, and any thread or signal handler may call it."""
         self._ended.set()
+        if self._reactor is not None and not self._inherited:
+            runtime.call_in(self._reactor, self._wind_up)
+
+    def _wind_up(self) -> None:
+        self._renewal.cancel()
+        if self._loss in (None, CLIENT_CLOSED) or self._has_reported:
+            self._expiry.cancel()
+        else:
+            self._expiry.run_in(0)
 
     def _start_renewals(self) -> None:
+        self._renewal = Job(self._connection, "renewals", self._keep_alive, is_lasting=True)
+        self._expiry = Job(self._connection, "expiries", self._watch_clock, is_lasting=True, waits=False)
         self._reactor = runtime.current_reactor()
-        runtime.spawn_lasting(self._keep_alive, "pyetcd-lease", self._step, self._until_step)
+        self._renewal.run_in(self._until_renewal())
+        self._expiry.run_in(self._expires_at - monotonic())
+        if self._ended.is_set():  # `_end` has come too early to find the jobs
+            self._wind_up()
 
     def _call_deadline(self) -> Deadline:
         return self._connection.deadline()
 
     def _keep_alive(self) -> None:
+        pause = Deadline(PAUSE_SECONDS_MAX)
         try:
-            while not self._ended.wait(self._until_renewal()):
+            if not (self.lost or self._ended.is_set()):
                 self._renew()
-        except BaseException as error:
-            if not runtime.is_cancellation(error):
-                self._lose("its renewals were interrupted")
-            raise
-        if self._loss not in (None, CLIENT_CLOSED) and not self._inherited:
-            self._report_loss()
+                self._problem = ""
+        except errors.EtcdError as error:
+            self._problem = f": {error}"
+        finally:  # also if the worker is cancelled
+            if not self._ended.is_set():
+                self._renewal.run_in(self._until_renewal() or pause.cap(self.ttl / RENEWALS_PER_TTL))
 
-    def _step(self) -> None:
-        """Do one round of `_keep_alive`, whose task has been cancelled."""
-        if not self._ended.is_set():
-            self._renew()
-        if self._ended.is_set():
-            self._keep_alive()  # only reports a loss
-
-    def _until_step(self) -> float:
-        return inf if self._ended.is_set() else self._until_renewal()
-
-    def _report_loss(self) -> None:
-        logger().warning("%s", self._error())
-        if self._on_lost is not None:
-            try:
-                runtime.invoke(self._on_lost, self._error())
-            except Exception:
-                logger().exception("the on_lost callback has failed")
+    def _renew(self) -> None:
+        # A member may hold the request for a leader that is gone, so leave time for another attempt.
+        seconds = min(self.ttl / RENEWALS_PER_TTL, ATTEMPT_SECONDS_MAX)
+        sent_at = monotonic()
+        try:
+            ttl = self._calls._renew(self._id, CancellableDeadline(seconds, self._ended.is_set))
+        except errors.LeaseNotFound:
+            self._lose(ENDED)
+        else:
+            self.ttl, self._expires_at = ttl, sent_at + ttl
+            # Only an answer counts: more workers help with a distant cluster, but not in an outage.
+            self._renewal.note_load((monotonic() - sent_at) * RENEWALS_PER_TTL / self.ttl)
 
     def _until_renewal(self) -> float:
         renewed_at = self._expires_at - self.ttl
         return max(0.0, renewed_at + self.ttl / RENEWALS_PER_TTL - monotonic())
 
-    def _renew(self) -> None:
-        sent_at = monotonic()
-        if self.lost:
-            return
-        expiry = Deadline(self._expires_at - sent_at)
-        try:
-            # A member may hold the request for a leader that is gone, so leave time for another attempt.
-            deadline = CancellableDeadline(expiry.cap(self.ttl / 3), self._ended.is_set)
-            ttl = self._calls._renew(self._id, deadline)
-        except errors.LeaseNotFound:
-            self._lose(ENDED)
-        except errors.EtcdError as error:
-            self._ended.wait(expiry.cap(max(0.0, sent_at + PAUSE_SECONDS_MAX - monotonic())))
-            if expiry.passed():
-                self._lose(f"it was not renewed within its TTL: {error}")
-        else:
-            self.ttl, self._expires_at = ttl, sent_at + ttl
+    def _watch_clock(self) -> None:
+        """Notice the end of the TTL, and report any loss."""
+        self._notice_expiry()
+        if not self._ended.is_set():
+            self._expiry.run_in(self._expires_at - monotonic())
+        elif self._loss not in (None, CLIENT_CLOSED) and not (self._inherited or self._has_reported):
+            self._has_reported = True
+            logger().warning("%s", self._error())
+            if self._on_lost is not None:  # it may wait for long, for example to acquire a lock again
+                report = partial(call_back, self._on_lost, self._error(), "the on_lost callback has failed")
+                runtime.spawn(report, "pyetcd-on-lost")
 
     def _verify(self, deadline: Deadline) -> None:
         """Ask the server about a loss that has not been noticed yet."""
@@ -265,14 +313,14 @@ class Lease(Owned):
     def _notice_expiry(self) -> None:
         forks.notice()
         if monotonic() >= self._expires_at:  # the process may have been paused
-            self._lose("it was not renewed within its TTL")
+            self._lose(f"it was not renewed within its TTL{self._problem}")
         elif self._reactor is not None and runtime._is_gone(self._reactor):
             self._lose("its renewals were interrupted")
 
     def _lose(self, reason: str) -> None:
         if not self._ended.is_set():
             self._loss = reason
-            self._ended.set()
+            self._end()
 
     def _error(self) -> errors.LeaseLost:
         return errors.LeaseLost(f"lease {self._id:x} is lost: {self._loss}")
@@ -287,12 +335,25 @@ class Lease(Owned):
         if self._id:
             self._stop_renewals()
         if self._needs_revoking() and not self._is_dropped:
-            with suppress(RuntimeError):  # no thread can start
-                runtime.spawn(partial(self._try_to_revoke, self._connection.deadline()), "pyetcd-revoke")
+            with suppress(RuntimeError):  # no event loop runs
+                self._revoke_in_background()
             self._is_dropped = True
 
+    def _revoke_in_background(self) -> None:
+        """Revoke the lease however long the outage lasts, because a restart gives it a new TTL."""
+
+        def attempt() -> None:
+            try:
+                self._revoke(None)
+            except errors.EtcdError as error:
+                if error.retryable or isinstance(error, errors.OutcomeUnknown):
+                    job.run_in(PAUSE_SECONDS_MAX)
+
+        job = Job(self._connection, "revocations", attempt)
+        job.run_in(0)
+
     def _try_to_revoke(self, deadline: Deadline) -> None:
-        """Revoke the lease if possible. Otherwise it expires, so there is no use in trying for longer."""
+        """Revoke the lease if possible. The caller need not wait for longer than it takes to expire."""
         seconds = max(self._expires_at - monotonic(), REVOKE_SECONDS_MIN)
         with suppress(errors.EtcdError):
             self._revoke(deadline.cap(seconds))
@@ -309,6 +370,12 @@ class Lease(Owned):
 
 
 _kept_alive: WeakValueDictionary[int, Lease] = WeakValueDictionary()
+
+
+def given_up(lease_id: int) -> Lease | None:
+    """Return the lease if its holder in this process has ended it, but could not revoke it yet."""
+    lease = _kept_alive.get(lease_id)
+    return lease if lease and lease._is_dropped and lease._needs_revoking() else None
 
 
 def report_expiry(lease_ids: Iterable[int]) -> None:

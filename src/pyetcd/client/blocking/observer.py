@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 
 from pyetcd.client import errors, txn
 from pyetcd.client.arguments import to_span
-from pyetcd.client.blocking.connection import Connection
+from pyetcd.client.blocking.lock_protocol import Contest
 from pyetcd.client.blocking.watch import RANGE, Watch
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.results import KeyValue
@@ -17,9 +17,8 @@ from pyetcd.client.results import KeyValue
 class Observer(Generator[KeyValue | None]):
     """The generator that `observe` returns. Unlike a native one, it can be closed while its reader waits."""
 
-    def __init__(self, connection: Connection, prefix: bytes) -> None:
-        self._connection = connection
-        self._prefix = prefix
+    def __init__(self, contest: Contest) -> None:
+        self._contest = contest
         self._watch: Watch | None = None
         self._candidates: dict[bytes, KeyValue] = {}
         self._leader: KeyValue | None = None
@@ -58,12 +57,12 @@ class Observer(Generator[KeyValue | None]):
     def _next_leader(self) -> KeyValue | None:
         """Return the leader after the next batch of changes, or the current one if there is no watch yet."""
         if self._watch is None:
-            connection = self._connection
+            connection, prefix = self._contest.connection, self._contest.prefix
             deadline = CancellableDeadline(connection.config.timeout, lambda: self._closed)
-            read = txn.get(self._prefix, prefix=True)
+            read = txn.get(prefix, prefix=True)
             listed = read.decode(connection.call(RANGE, read.request, deadline))
             self._candidates = {item.key: item for item in listed.items}
-            self._watch = Watch(connection, to_span(self._prefix, True, None), listed.revision + 1)
+            self._watch = Watch(connection, to_span(prefix, True, None), listed.revision + 1)
         else:
             for event in self._watch.batch():
                 if event.type == "put":
@@ -72,4 +71,6 @@ class Observer(Generator[KeyValue | None]):
                     del self._candidates[event.key]
             if self._watch.closed:  # with the client
                 self._closed = True
-        return min(self._candidates.values(), key=lambda item: item.create_revision, default=None)
+        leader = min(self._candidates.values(), key=lambda item: item.create_revision, default=None)
+        self._contest.check_leases([leader] if leader else [])
+        return leader

@@ -13,7 +13,7 @@ from functools import partial
 from typing import NoReturn, Self
 
 from pyetcd.client import errors, forks
-from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_seconds
+from pyetcd.client.arguments import Data, Ttl, to_bytes, to_key, to_seconds, to_ttl
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.callbacks import Listener, OnState, checked
 from pyetcd.client.blocking.feed import Attempts, Feed
@@ -52,13 +52,13 @@ class Registration(Owned):
         client: KeySpace,
         key: Data,
         value: Data,
-        ttl: int,
+        ttl: Ttl,
         timeout: float | None,
         on_connected: OnState | None = None,
         on_registered: OnState | None = None,
     ) -> None:
         self.key = to_key(key)
-        value, ttl = to_bytes(value, "value"), to_integer(ttl, "ttl", 1)
+        value, ttl = to_bytes(value, "value"), to_ttl(ttl)
         self._connection = client._connection
         self._timeout = self._connection.config.timeout + ttl if timeout is None else to_seconds(timeout)
         self._ended = runtime.Flag()

@@ -152,6 +152,11 @@ def _is_gone(reactor: object) -> bool:
     return reactor is not _reactor
 
 
+def call_in(reactor: object, function: Callable[[], None]) -> None:
+    """Call `function`. All threads share one reactor."""
+    function()
+
+
 class Call:
     """A unary call in flight. It must be closed, exactly once."""
 
@@ -405,6 +410,11 @@ def can_invoke(callback: object) -> bool:
 
 def invoke[T](callback: Callable[[T], object], argument: T) -> None:
     """Call a function of the application."""
+    callback(argument)
+
+
+def invoke_until[T](flag: Flag, callback: Callable[[T], object], argument: T) -> None:
+    """Like `invoke`. A thread cannot be cancelled, so `callback` must notice `flag` by itself."""
     callback(argument)
 
 

@@ -11,14 +11,16 @@ only the oldest waiter of each client watches, and the others wait in the proces
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from weakref import WeakValueDictionary
 
 from pyetcd.client import errors, txn
-from pyetcd.client.arguments import Data, to_integer, to_key, to_span
+from pyetcd.client.arguments import Data, Ttl, to_integer, to_key, to_span
 from pyetcd.client.blocking import runtime
+from pyetcd.client.blocking.acquisition import Acquisition
 from pyetcd.client.blocking.key_space import KeySpace
 from pyetcd.client.blocking.leases import OnLost
-from pyetcd.client.blocking.lock_protocol import ENQUEUE, Claim, title_of
+from pyetcd.client.blocking.lock_protocol import ENQUEUE, Claim, Contender, title_of
 from pyetcd.client.blocking.locks import Lock
 from pyetcd.client.blocking.owned import Finally
 from pyetcd.client.blocking.turns import Turn
@@ -85,10 +87,18 @@ class _SemaphoreClaim(Claim):
             cause = f"is in use with size {other_size}, not {self._size}: all its users must agree"
         else:
             cause = f"needs its prefix for itself, but a lock or other data has {title_of('the key', key)}"
-        return errors.Conflict(f"{self._title} {cause}", ABORTED)
+        return errors.Conflict(f"{self.title} {cause}", ABORTED)
 
 
-class Semaphore(Lock):
+class Slot(Acquisition):
+    """One acquisition of a semaphore. Its `revision` fences nobody: an earlier holder may still hold."""
+
+    def holders(self) -> list[KeyValue]:
+        """Return the keys of all who hold it now, oldest first. Their values are the names that they gave."""
+        return (self._contest.holders()).items
+
+
+class Semaphore(Lock[Slot]):
     """A fair, distributed lock that has up to `size` holders. Acquiring raises Conflict for another size.
 
     Threads or tasks may share this object, and each acquisition takes one slot. `revision` gives the order
@@ -103,7 +113,7 @@ class Semaphore(Lock):
         name: Data,
         size: int,
         holder: Data,
-        ttl: int,
+        ttl: Ttl,
         timeout: float | None,
         on_lost: OnLost | None,
     ) -> None:
@@ -115,3 +125,6 @@ class Semaphore(Lock):
     def holders(self) -> list[KeyValue]:
         """Return the keys of all who hold it now, oldest first. Their values are the names that they gave."""
         return (self._contest.holders()).items
+
+    def _new_acquisition(self, contender: Contender, claim: Claim, on_release: Callable[[], object]) -> Slot:
+        return Slot(contender, claim, on_release)

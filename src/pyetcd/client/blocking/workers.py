@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from itertools import count
 from math import inf
 from time import monotonic
@@ -27,7 +27,8 @@ GROWTH_MAX = 16  # times the usual number of workers
 class Job:
     """Work that runs when it is due, and never twice at once. Jobs of one `kind` share their workers.
 
-    A kind that `is_lasting` goes on after its workers have been cancelled.
+    A kind that `is_lasting` goes on after its workers have been cancelled. Unless it `waits`, it has only
+    one worker.
     """
 
     def __init__(
@@ -37,9 +38,10 @@ class Job:
         work: Callable[[], None],
         *,
         is_lasting: bool = False,
+        waits: bool = True,
     ) -> None:
         key = (connection, kind, runtime.current_reactor())
-        self._workers = _pools.setdefault(key, _Workers(f"pyetcd-{kind}", is_lasting))
+        self._workers = _pools.setdefault(key, _Workers(f"pyetcd-{kind}", is_lasting, waits))
         self.work = work
         self.due_at = inf
         self.is_running = False
@@ -59,14 +61,15 @@ class Job:
 
 
 class _Workers:
-    def __init__(self, name: str, is_lasting: bool) -> None:
+    def __init__(self, name: str, is_lasting: bool, waits: bool) -> None:
         self._name, self._is_lasting = name, is_lasting
         self._lock = ThreadLock()  # a signal handler may close what its thread is starting
         self._queue: list[tuple[float, int, Job]] = []  # a heap; an entry counts while its job is due then
         self._numbers = count()
         self._idle: list[runtime.Bell] = []
         self._all: set[runtime.Bell] = set()  # one for each worker
-        self._size_max: float = runtime._WORKERS_MAX
+        self._size_max: float = runtime._WORKERS_MAX if waits else 1
+        self._swept_size = 0  # of `_queue`
 
     def schedule(self, job: Job, due_at: float) -> None:
         with self._lock:
@@ -87,6 +90,10 @@ class _Workers:
             bell.ring()
 
     def _enqueue(self, job: Job, due_at: float) -> None:
+        if len(self._queue) > 2 * self._swept_size:  # or cancelled jobs would stay until they were due
+            queue = [entry for entry in self._queue if entry[0] == entry[2].due_at]
+            heapify(queue)
+            self._queue, self._swept_size = queue, len(queue)
         heappush(self._queue, (due_at, next(self._numbers), job))
         job.due_at = due_at  # last: after an interruption, the job's former entry still counts
 
@@ -99,7 +106,8 @@ class _Workers:
                     self._all.add(bell)
             self.wake_idle()
             if bell in self._all:  # gevent switches here, so hold no lock
-                runtime.spawn_lasting(partial(self._work, bell), self._name, self._step, self._until_step)
+                work, until_step = partial(self._work, bell), partial(self._until_step, bell)
+                runtime.spawn_lasting(work, self._name, self._step, until_step)
         except BaseException as error:
             self._all.discard(bell)
             if not isinstance(error, RuntimeError):
@@ -124,8 +132,9 @@ class _Workers:
         if job is not None:
             self._run(job)
 
-    def _until_step(self) -> float:
+    def _until_step(self, bell: runtime.Bell) -> float:
         with self._lock:
+            self._all.discard(bell)  # the worker may have been cancelled before it began
             return self._seconds_to_first() if self._is_lasting else inf
 
     def _run(self, job: Job) -> None:
