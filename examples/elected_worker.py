@@ -1,33 +1,23 @@
-"""An elected worker: start `python elected_worker.py NAME` twice, then `etcdctl put jobs/1 hello`.
+"""An elected scheduler: start `python elected_worker.py NAME` twice, beside `python queue_worker.py`.
 
-Only the leader takes jobs. Each result is stored once, even if the leader changes in the middle of a job.
+The leader puts a job each second. Its ID is the time, so a change of the leader doubles no job.
 """
 
+import signal
 import sys
-from contextlib import suppress
+import time
 
 import pyetcd
-from pyetcd.client.txn import delete, mod_revision, put, when
 
 
-def work(client: pyetcd.Client, election: pyetcd.Election, job: pyetcd.KeyValue) -> None:
-    result = job.value.upper()
-    still_ours = when(election.guard, mod_revision(job.key) == job.mod_revision)
-    with suppress(pyetcd.Unavailable, pyetcd.OutcomeUnknown):  # an unfinished job stays for the next round
-        client.txn(still_ours.then(delete(job.key), put(b"done/" + job.key, result)))
+def schedule(leadership: pyetcd.Leadership) -> None:
+    print(sys.argv[1], "leads", flush=True)
+    while not leadership.wait_lost(timeout=1):
+        client.queue("jobs").put("tick", leadership.guard, id=f"tick-{time.time():.0f}")
 
 
-def main(name: str) -> None:
-    with pyetcd.connect() as client, client.mirror("jobs/", timeout=60) as jobs:
-        while True:
-            with suppress(pyetcd.LockLost), client.election("elections/worker", name) as election:
-                print(name, "leads", flush=True)
-                while not election.wait_lost(timeout=0.2):
-                    for job in jobs.values():
-                        election.check()
-                        work(client, election, job)
-
-
-if __name__ == "__main__":
-    with suppress(KeyboardInterrupt):
-        main(*sys.argv[1:])
+with pyetcd.connect() as client:
+    election = client.election("elections/scheduler", sys.argv[1])
+    for ending in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(ending, lambda *_: election.stop())
+    election.run(schedule)

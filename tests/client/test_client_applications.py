@@ -11,7 +11,6 @@ import pytest
 
 import pyetcd
 from pyetcd import testing
-from pyetcd.client.txn import missing, put, when
 from tests.client.client_harness import PATIENCE
 from tests.support.waiting import until
 
@@ -32,8 +31,8 @@ class Application:
     def wait_for_last_line(self, line):
         until(lambda: self._output.read_text().endswith(f"{line}\n"), line, details=self._output.read_text)
 
-    def interrupt(self):
-        self.process.send_signal(signal.SIGINT)
+    def interrupt(self, how=signal.SIGINT):
+        self.process.send_signal(how)
         assert self.process.wait(PATIENCE) == 0
 
 
@@ -89,24 +88,23 @@ def test_the_service_registry_lists_the_running_instances(cluster, launch):
     first.interrupt()
 
 
-def test_the_elected_worker_does_each_job_once_and_has_a_successor(cluster, launch):
-    def submit(job):
-        is_new = when(missing(f"jobs/{job}"), missing(f"done/jobs/{job}"))
-        confirmed(client.txn, is_new.then(put(f"jobs/{job}", job)))
-        until(lambda: client.exists(f"done/jobs/{job}"))
-
-    first = launch("elected_worker.py", "a")
+def test_the_scheduler_hands_over_at_sigterm_and_its_worker_does_each_job_once(cluster, launch):
+    first, worker = launch("elected_worker.py", "a"), launch("queue_worker.py")
     cluster.start()
     first.wait_for_last_line("a leads")
     second, client = launch("elected_worker.py", "b"), cluster.client(timeout=PATIENCE)
     for name in rolling_restart(cluster):
-        submit(name)
-    first.interrupt()
+        client.queue("jobs").put(name, id=name)
+        until(lambda name=name: client.exists(f"done/{name}"))
+    until(lambda: client.count("elections/") == 2 and client.count("done/tick-"))
+    first.interrupt(signal.SIGTERM)
+    assert b"a" not in [item.value for item in client.list("elections/")]
     second.wait_for_last_line("b leads")
-    submit("z")
     second.interrupt()
-    assert {item.text: item.version for item in client.list("done/")} == {"M0": 1, "M1": 1, "M2": 1, "Z": 1}
-    assert client.list("jobs/") == []
+    worker.interrupt(signal.SIGTERM)
+    assert {(item.text, item.version) for item in client.list("done/")} == {
+        (each, 1) for each in ("M0", "M1", "M2", "TICK")
+    }
 
 
 def test_the_live_configuration_follows_its_keys_and_outlasts_etcd(cluster, launch):
