@@ -27,14 +27,19 @@ _IMPORT_SECONDS: Final = 120.0
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _PR_GET_CHILD_SUBREAPER: Final = 37
 
+# `_adopting_orphans` changes the whole process, so all templates share one lock.
+_starting: Final = threading.Lock()
+os.register_at_fork(
+    before=_starting.acquire, after_in_parent=_starting.release, after_in_child=_starting.release
+)
+
 
 class Template:
     """The connection to a template process, which starts on first use."""
 
     def __init__(self) -> None:
         self._socket: socket.socket | None = None
-        self._lock = threading.Lock()
-        os.register_at_fork(after_in_child=self._forget)
+        os.register_at_fork(after_in_child=self._close)  # a fork could not adopt this template's processes
         atexit.register(self._close)
 
     def start(self, launch: Launch, output: int) -> tuple[int, Connection]:
@@ -46,7 +51,7 @@ class Template:
         for end in (ours, theirs):
             end.setblocking(True)  # whatever the program's default timeout is
         connection = Connection(ours.detach())
-        with theirs, self._lock, _adopting_orphans() as adopts:
+        with theirs, _starting, _adopting_orphans() as adopts:
             if not adopts:
                 _spawn("run_launch", theirs.fileno(), output)
             else:
@@ -78,11 +83,6 @@ class Template:
         if self._socket is not None:
             self._socket.close()
             self._socket = None
-
-    def _forget(self) -> None:
-        """Forget the parent's template after a fork. This process could not adopt its members."""
-        self._lock = threading.Lock()
-        self._close()
 
 
 def _spawn(function: str, connection: int, output: int) -> None:
