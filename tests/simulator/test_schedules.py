@@ -8,6 +8,8 @@ import re
 import signal
 import subprocess
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -22,18 +24,34 @@ CATCH_A_DEFECT = {defect.schedule for defect in DEFECTS}
 
 
 @pytest.fixture(scope="module")
-def play():
-    """Return a schedule's verdict. All share one import of the product, which costs more than most runs."""
+def play(request: pytest.FixtureRequest):
+    """Return a schedule's verdict. The selected schedules are played ahead, by one player for each core.
+
+    A player imports the product once, which costs more than most runs.
+    """
     command = [sys.executable, "-m", "tests.simulator.schedules", "-"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen(command, **pipes, text=True, process_group=0) as player:
+    players, own = [], threading.local()
 
-        def verdict(name: str) -> str:
-            print(name, file=player.stdin, flush=True)
-            return player.stdout.readline().strip()
+    def verdict(name: str) -> str:
+        if not hasattr(own, "player"):
+            own.player = subprocess.Popen(command, **pipes, text=True, process_group=0)
+            players.append(own.player)
+        print(name, file=own.player.stdin, flush=True)
+        return own.player.stdout.readline().strip()
 
-        yield verdict
+    items = [
+        item for item in request.session.items if item.path == request.path and "play" in item.fixturenames
+    ]
+    threads = ThreadPoolExecutor(os.process_cpu_count())
+    verdicts = {
+        name: threads.submit(verdict, name) for name in (item.callspec.params["name"] for item in items)
+    }
+    yield lambda name: verdicts[name].result()
+    threads.shutdown(wait=False, cancel_futures=True)
+    for player in players:
         os.killpg(player.pid, signal.SIGKILL)  # also a schedule that hangs
+        player.wait()
 
 
 @pytest.mark.parametrize("name", sorted(CATCH_A_DEFECT))
