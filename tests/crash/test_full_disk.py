@@ -182,7 +182,7 @@ def test_a_disk_that_others_fill_ends_the_member_and_once_they_are_gone_everythi
 def test_a_member_killed_on_a_full_disk_has_all_that_was_acknowledged(
     small_disk: Path, tmp_path: Path
 ) -> None:
-    member = Crashable(tmp_path, data=small_disk / "data")
+    member = Crashable(tmp_path, data=small_disk / "data", backend_batch_interval="2s")
     member.start(small_segments, 1 << 20)
     database = member.data / "member/snap/db"
     before = database.stat().st_mtime_ns
