@@ -20,7 +20,7 @@ settings.register_profile(
 )
 settings.load_profile("pyetcd")
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = ["tests.support.budget", "tests.support.failures", "tests.support.cluster_stage"]
+pytest_plugins = ["tests.support.budget", "tests.support.failures"]
 
 
 def pytest_configure() -> None:

@@ -87,7 +87,6 @@ def test_etcdctl_saves_a_snapshot_that_etcdutl_restores(tls, tmp_path):
     assert (found.value, found.mod_revision) == (b"hello", revision)
 
 
-@pytest.mark.clusters
 def test_three_members_lose_no_write_when_their_leader_is_killed(tmp_path):
     with Cluster(tmp_path, [OURS] * 3) as cluster:
         with Load(cluster) as load:  # checks its history at the end

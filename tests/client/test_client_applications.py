@@ -16,8 +16,6 @@ from tests.support.waiting import until
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
-pytestmark = pytest.mark.clusters
-
 
 class Application:
     def __init__(self, cluster, output, name, *arguments):

@@ -129,7 +129,6 @@ def test_a_slow_call_succeeds_when_no_thread_can_start(relays, other, monkeypatc
 
 
 @pytest.mark.parametrize("kind", [OURS, GO])
-@pytest.mark.clusters
 def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path):
     def write(key):
         while not client.exists(key):
@@ -167,7 +166,6 @@ def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path
 
 
 @pytest.mark.parametrize("kind", [OURS, GO])
-@pytest.mark.clusters
 def test_writes_and_watches_leave_a_partitioned_member_before_it_notices(kind, connect, tmp_path):
     flags = {"heartbeat_interval": 50, "election_timeout": 5000, "unsafe_no_fsync": "true"}
     with Cluster(tmp_path, [kind] * 3, proxied=True, **flags) as cluster:

@@ -91,7 +91,6 @@ def test_a_client_does_not_follow_into_a_cluster_with_the_same_id(tmp_path, capl
         assert client.endpoints == [remote.endpoint]
 
 
-@pytest.mark.clusters
 def test_a_client_with_a_password_follows_a_member_that_has_joined_by_a_snapshot(tmp_path):
     flags = {"bcrypt_cost": 4, "snapshot_count": 10, "snapshot_catchup_entries": 5}
     with Cluster(tmp_path, [OURS], strict_reconfig_check="false", **flags) as cluster:
@@ -108,7 +107,6 @@ def test_a_client_with_a_password_follows_a_member_that_has_joined_by_a_snapshot
             until(lambda: len(client.endpoints) == 2)
 
 
-@pytest.mark.clusters
 def test_a_backup_is_current_unless_it_is_serializable(tmp_path):
     def has_the_write(client, **options):
         client.maintenance.save_snapshot(path := tmp_path / "backup.db", **options)
@@ -126,7 +124,6 @@ def test_a_backup_is_current_unless_it_is_serializable(tmp_path):
         assert not has_the_write(behind.client(timeout=PATIENCE), serializable=True)
 
 
-@pytest.mark.clusters
 @pytest.mark.timeout(600)
 def test_a_client_outlasts_the_replacement_of_all_members(tmp_path):
     def follows(client, *others):

@@ -151,7 +151,6 @@ def test_a_long_check_of_one_address_keeps_one_probe_for_each_connection(monkeyp
     assert not unclosed
 
 
-@pytest.mark.clusters
 def test_one_address_is_dialed_again_when_its_member_has_no_leader(tmp_path):
     def port_of(member):
         return int(member.endpoint.partition(":")[2])

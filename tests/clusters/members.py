@@ -17,7 +17,6 @@ from pathlib import Path
 
 from tests.clusters.programs import executable
 from tests.clusters.rpc import Client
-from tests.support.cluster_stage import need_mark
 from tests.support.ports import free_port
 from tests.support.processes import READY, READY_SECONDS, STOP_SECONDS, Process, freeze
 
@@ -64,7 +63,6 @@ class Member:
     def begin(self, initial_cluster: str, state: str) -> None:
         """Start the process without waiting for it."""
         assert not self.running, f"{self!r} runs already"
-        need_mark(len({peer.partition("=")[0] for peer in initial_cluster.split(",")}))
         flags = {
             "name": self.name,
             "data-dir": str(self.data),

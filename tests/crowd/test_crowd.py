@@ -22,7 +22,6 @@ SEEDS = {
 
 
 @pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS.keys())
-@pytest.mark.clusters
 def test_pyetcd_serves_a_crowd_that_go_etcd_serves(seed: int, tmp_path: Path) -> None:
     plan = Plan.draw(seed)
     with ThreadPoolExecutor() as pool:

@@ -22,7 +22,7 @@ from tests.support.pages import ROOT
 from tests.support.ports import free_port
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.clusters, pytest.mark.timeout(BUILD_SECONDS)]
+pytestmark = pytest.mark.timeout(BUILD_SECONDS)
 
 
 def extract(language: str, file: Path) -> Path:

@@ -57,12 +57,7 @@ def steps_of(page: Path) -> list[Step]:
     return [*own[:at], *steady, *EXAMPLE_CLUSTER, *own[at:]] if link else own
 
 
-def case_of(page: Path) -> object:
-    has_cluster = any("initial-cluster" in step.command for step in steps_of(page))
-    return pytest.param(page, id=name_of(page), marks=[pytest.mark.clusters] if has_cluster else [])
-
-
-@pytest.mark.parametrize("page", [case_of(page) for page in SHOWN])
+@pytest.mark.parametrize("page", SHOWN, ids=name_of)
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) -> None:
     text = for_one_machine(page)
     for name in re.findall(r"\b(curl|openssl) ", text):

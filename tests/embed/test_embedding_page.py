@@ -34,7 +34,6 @@ def python(directory: Path, *arguments: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.clusters
 def test_the_tests_pass_in_parallel_without_warnings(tmp_path: Path, pytestconfig: pytest.Config) -> None:
     (tmp_path / "conftest.py").write_text(PATIENT)
     for number, example in enumerate(TESTS):

@@ -286,7 +286,6 @@ def test_asking_for_an_archives_state_counts_as_no_read(tmp_path: Path) -> None:
         assert monitor.overview().reads_per_second == 0
 
 
-@pytest.mark.clusters
 def test_the_overview_finds_all_members_and_outlives_one(tmp_path: Path) -> None:
     with Cluster(tmp_path, [OURS] * 3) as cluster:
         asked, _, killed = cluster.members
@@ -304,7 +303,6 @@ def test_the_overview_finds_all_members_and_outlives_one(tmp_path: Path) -> None
             until(lambda: roles() == ["follower", "leader", "unreachable"], "one is missed", 60)
 
 
-@pytest.mark.clusters
 def test_a_member_does_not_lag_because_another_was_sampled_later(tmp_path: Path) -> None:
     with (
         Cluster(tmp_path, [OURS] * 2, unsafe_no_fsync=True) as cluster,

@@ -94,7 +94,6 @@ def test_etcdctl_and_the_proxy_find_it(files: Path, url: str, tmp_path: Path) ->
         assert Etcdctl(running.address)("get", "k").text == "k\nv\n"
 
 
-@pytest.mark.clusters
 def test_peers_of_both_kinds_find_it(files: Path, tmp_path: Path) -> None:
     with Secured(tmp_path, [OURS, GO], **member_flags(files, "any-label", "peer_")) as cluster:
         cluster.members[0].client.put(b"k", b"v")

@@ -22,7 +22,6 @@ from tests.server.archive.archive_tools import SECONDS, archived, fetched, tool
 from tests.server.archive.made_timelines import Made, put
 from tests.support.certificates import Authority
 
-pytestmark = pytest.mark.clusters
 BOB = "b\x1b[2Job"  # he has a token, and ann has a certificate
 
 

@@ -79,12 +79,10 @@ def wait_for_next(member: Member, line: str) -> None:
 
 
 @pytest.mark.parametrize("step", load.STEPS)
-@pytest.mark.clusters
 def test_calls_that_fail_or_are_cancelled_leave_nothing(cluster: Cluster, step: load.Step) -> None:
     assert_leaves_nothing(cluster, lambda: [load.take(step, member) for member in cluster.members])
 
 
-@pytest.mark.clusters
 def test_a_defragmentation_on_a_full_disk_leaves_nothing(cluster: Cluster) -> None:
     def defragment(session: load.Session) -> None:
         session.fail("Maintenance/Defragment", DefragmentRequest())
@@ -93,7 +91,6 @@ def test_a_defragmentation_on_a_full_disk_leaves_nothing(cluster: Cluster) -> No
         assert_leaves_nothing(cluster, lambda: load.take(defragment, cluster.members[0]))
 
 
-@pytest.mark.clusters
 def test_snapshots_for_a_follower_leave_nothing(tmp_path: Path) -> None:
     # More entries than the preparation writes: a snapshot during it would hold the leader's log for 30 s.
     flags = FLAGS | {"snapshot_count": 5, "snapshot_catchup_entries": 100}

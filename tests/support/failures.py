@@ -9,6 +9,7 @@ import shutil
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
+from functools import wraps
 from pathlib import Path
 
 import pytest
@@ -34,6 +35,24 @@ def _logs_of_this_file(
     pytestconfig.stash[TEMPORARY] = base, set(base.iterdir())
     yield
     _outputs.clear()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _logs_of_public_clusters() -> Iterator[None]:
+    """The tests' own harness registers its logs. `pyetcd.testing` cannot."""
+    from pyetcd.testing import Cluster  # only after the session has checked the compiled modules
+
+    start = Cluster.start
+
+    @wraps(start)
+    def kept(cluster: Cluster, *arguments: float, **named: float) -> None:
+        for member in cluster:
+            keep_on_failure(f"{member.name}-{id(cluster):x}.log", member.log)
+        start(cluster, *arguments, **named)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Cluster, "start", kept)
+        yield
 
 
 @pytest.hookimpl(wrapper=True)

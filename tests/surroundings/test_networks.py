@@ -23,7 +23,7 @@ from tests.surroundings.namespaces import (
     run_isolated,
 )
 
-pytestmark = [pytest.mark.clusters, pytest.mark.timeout(3 * SECONDS)]
+pytestmark = pytest.mark.timeout(3 * SECONDS)
 
 
 class Surroundings(NamedTuple):

@@ -51,7 +51,6 @@ def test_one_client_is_cut_off_or_loses_an_answer_and_one_lease_ends(
     urllib.request.urlopen(f"{etcd.client_url}/version", context=context, timeout=SECONDS).close()
 
 
-@pytest.mark.clusters
 def test_a_cluster_has_tls_and_users_too(etcd_cluster_factory: Callable[..., Cluster]) -> None:
     members = etcd_cluster_factory(size=2, tls=True, users={"app": "app/"})
     assert [each.peer_url[:6] for each in members] == ["https:"] * 2

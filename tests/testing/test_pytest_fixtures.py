@@ -60,7 +60,6 @@ def test_a_scope_that_does_not_exist_is_named(tmp_path: Path) -> None:
     assert "etcd_scope is 'day'" in run_of.stdout + run_of.stderr
 
 
-@pytest.mark.clusters
 def test_the_factory_takes_flags_and_the_cluster_has_three_members_that_agree(tmp_path: Path) -> None:
     tests = """
 import json
@@ -106,7 +105,6 @@ def test_a_server_that_ended_unasked_is_distinguished_from_one_that_runs(tmp_pat
     server.stop()
 
 
-@pytest.mark.clusters
 def test_the_session_fixtures_are_shared(tmp_path: Path) -> None:
     tests = """
 import pytest

@@ -73,7 +73,6 @@ def test_compaction_can_be_repeated_and_refuses_the_future(etcd: Server) -> None
         etcd.compact(5)
 
 
-@pytest.mark.clusters
 def test_a_partition_outlasts_a_restart_and_ends_with_heal(etcd_cluster: Cluster) -> None:
     isolated = etcd_cluster.leader()
     etcd_cluster.partition(isolated)
@@ -97,7 +96,6 @@ def test_a_partition_outlasts_a_restart_and_ends_with_heal(etcd_cluster: Cluster
     assert len(etcd_cluster.followers()) == 2
 
 
-@pytest.mark.clusters
 def test_a_whole_cluster_restarts_with_its_data(etcd_cluster: Cluster) -> None:
     client = etcd_cluster.client(timeout=SECONDS)
     despite_elections(lambda: client.put("k", "v"))
@@ -182,7 +180,6 @@ def test_holders_know_of_their_loss_when_time_has_advanced(etcd: Server) -> None
     asyncio.run(lose_beside_the_loop())
 
 
-@pytest.mark.clusters
 def test_closing_does_not_wait_to_revoke_leases_without_a_quorum(tmp_path: Path) -> None:
     with cluster(tmp_path, 2) as members:
         for owner in (members, *members):

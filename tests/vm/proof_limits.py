@@ -58,7 +58,6 @@ def test_a_member_fits_itself_to_its_group(of_pod, of_container, view, budgets, 
         assert lanes(member) == lane_count
 
 
-@pytest.mark.clusters
 @pytest.mark.parametrize(("seed", "role"), [(23, "put-burst"), (16, "list-burst")])
 def test_three_members_serve_a_crowd_within_their_limits(seed, role, tmp_path):
     cluster = Cluster(tmp_path, [OURS] * 3, **TIMEOUTS)

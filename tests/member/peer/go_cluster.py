@@ -10,7 +10,6 @@ import grpc
 from google.protobuf.message import Message
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
-from tests.support.cluster_stage import need_mark
 from tests.support.ports import free_port
 from tests.support.processes import Process
 
@@ -23,7 +22,6 @@ class GoMember:
     def __init__(
         self, etcd: Path, directory: Path, name: str, initial: Mapping[str, str], **flags: object
     ) -> None:
-        need_mark(len(initial))
         self.port = free_port()
         client = f"http://127.0.0.1:{self.port}"
         given = {name.replace("_", "-"): value for name, value in flags.items()}

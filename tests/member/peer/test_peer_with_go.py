@@ -16,7 +16,7 @@ from tests.go_programs import go_program
 from tests.member.peer.go_cluster import GoMember, free_port
 from tests.member.peer.raft_member import RaftMember
 
-pytestmark = [pytest.mark.clusters, pytest.mark.timeout(900)]  # where etcd's modules must be had first
+pytestmark = pytest.mark.timeout(900)  # where etcd's modules must be had first
 
 
 @pytest.fixture(scope="module")

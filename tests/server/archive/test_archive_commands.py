@@ -507,7 +507,6 @@ def test_a_bad_setting_refuses_the_start(tmp_path: Path, flag: str, cause: str) 
 
 
 @pytest.mark.timeout(1000)  # Go etcd may have to be built first
-@pytest.mark.clusters
 def test_a_follower_archives_under_a_go_leader_and_go_starts_on_its_data(tmp_path: Path) -> None:
     cluster, location = Cluster(tmp_path, [GO, OURS, OURS], unsafe_no_fsync="true"), tmp_path / "archive"
     go, ours, _ = cluster.members

@@ -11,7 +11,7 @@ from tests.clusters.from_afar import hidden_cluster, route_to
 from tests.tools.ui.browser import Tab
 from tests.tools.ui.ui_harness import Ui
 
-pytestmark = [pytest.mark.clusters, pytest.mark.timeout(1000)]  # Go etcd may have to be built first
+pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
 
 
 def test_members_that_only_their_peers_see_are_up_and_that_is_said_once(

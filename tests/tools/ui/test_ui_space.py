@@ -5,8 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-import pytest
-
 from pyetcd import Client, NoSpace, connect
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest, AlarmResponse
 from tests.clusters.cluster import Cluster, until
@@ -68,7 +66,6 @@ def test_no_finding_mixes_the_figures_of_a_thorough_check_with_newer_ones(tmp_pa
             until(lambda: with_old_figures() == [], "the figures are gone", SECONDS)
 
 
-@pytest.mark.clusters
 def test_a_defragmentation_right_after_the_compaction_frees_the_history_at_each_member(
     tmp_path: Path,
 ) -> None:

@@ -10,7 +10,6 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from threading import Event
 
-import pytest
 from playwright.sync_api import Browser, Route, expect
 
 from pyetcd import Client, connect
@@ -238,7 +237,6 @@ def test_space_says_that_the_alarm_stops_writes(browser: Browser, tmp_path: Path
             expect(tab.main.get_by_role("alert")).to_contain_text("The alarm NOSPACE stops writes.")
 
 
-@pytest.mark.clusters
 def test_a_stopped_endpoint_is_named_and_the_view_returns_with_it(
     browser: Browser, kind: str, tmp_path: Path
 ) -> None:
@@ -254,7 +252,6 @@ def test_a_stopped_endpoint_is_named_and_the_view_returns_with_it(
             tab.sees("There are no keys yet.")
 
 
-@pytest.mark.clusters
 def test_a_user_with_a_password_sees_a_lost_quorum_saves_a_snapshot_and_gets_the_view_back(
     browser: Browser, kind: str, tmp_path: Path
 ) -> None:

@@ -171,7 +171,6 @@ def test_a_session_explains_the_loss_of_its_password_and_keeps_its_notice_of_rig
     assert contents(root) == {}
 
 
-@pytest.mark.clusters
 def test_a_page_that_opens_without_a_quorum_does_not_claim_that_the_cluster_has_just_worked(
     browser: Browser, tmp_path: Path
 ) -> None:

@@ -19,8 +19,6 @@ from tests.server.archive.bucket_servers import moto
 from tests.tools.ui.browser import Tab
 from tests.tools.ui.ui_harness import SECONDS, Ui
 
-pytestmark = pytest.mark.clusters
-
 
 class Site(NamedTuple):
     tab: Tab

@@ -94,7 +94,6 @@ def test_an_edit_and_an_undo_outlast_the_loss_of_the_cluster(
             assert undoing.errors == editing.errors == []
 
 
-@pytest.mark.clusters
 def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
     browser: Browser, kind: str, tmp_path: Path
 ) -> None:
@@ -126,7 +125,6 @@ def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
             tab.sees("StatusUnknown")
 
 
-@pytest.mark.clusters
 def test_a_stranded_member_is_shown_with_the_cause(browser: Browser, tmp_path: Path) -> None:
     with Cluster(tmp_path, [OURS] * 2, unsafe_no_fsync=True) as cluster:
         survivor, other = cluster.members
@@ -137,7 +135,6 @@ def test_a_stranded_member_is_shown_with_the_cause(browser: Browser, tmp_path: P
             tab.sees("0 of 2 members up, 1 running but not serving")
 
 
-@pytest.mark.clusters
 def test_a_member_whose_disk_hangs_is_marked_and_not_offered_as_the_leader(
     browser: Browser, tmp_path: Path
 ) -> None:
@@ -154,7 +151,6 @@ def test_a_member_whose_disk_hangs_is_marked_and_not_offered_as_the_leader(
         tab.sees("2 of 3 members up, 1 with a hanging disk, 0 alarms")
 
 
-@pytest.mark.clusters
 def test_a_replica_is_shown_as_such_and_not_offered_as_the_leader(browser: Browser, tmp_path: Path) -> None:
     with Cluster(tmp_path, [OURS], unsafe_no_fsync=True, max_learners=2) as cluster:
         replica = add_replica(cluster)

@@ -22,8 +22,6 @@ DEAD = "127.0.0.1:1"
 FORMATS = [["-w", format] for format in ("simple", "table", "json", "fields", "protobuf")]
 every_format = pytest.mark.parametrize("format", FORMATS, ids=" ".join)
 
-pytestmark = pytest.mark.clusters
-
 
 @dataclass
 class Stage:

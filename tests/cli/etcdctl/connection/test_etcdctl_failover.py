@@ -55,7 +55,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield made
 
 
-@pytest.mark.clusters
 def test_locks_elections_and_watches_go_on_at_other_members(cluster: Cluster, held: Held) -> None:
     first = cluster.members[0]
     cluster.move_leader(first)
@@ -91,7 +90,6 @@ def test_locks_elections_and_watches_go_on_at_other_members(cluster: Cluster, he
     cluster.restart(first)
 
 
-@pytest.mark.clusters
 def test_a_mirror_goes_on_at_another_member_of_its_source(cluster: Cluster, held: Held) -> None:
     first, last = cluster.members[0], cluster.members[2]
     held.ctl("put", "m/1", "one")
@@ -108,7 +106,6 @@ def test_a_mirror_goes_on_at_another_member_of_its_source(cluster: Cluster, held
     cluster.restart(first)
 
 
-@pytest.mark.clusters
 def test_a_lock_is_kept_when_the_member_it_was_taken_at_falls_silent(cluster: Cluster, held: Held) -> None:
     first = cluster.members[0]
     cluster.move_leader(cluster.members[1])
