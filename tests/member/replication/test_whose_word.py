@@ -39,11 +39,13 @@ def test_only_messages_from_members_are_accepted() -> None:
 
 
 @pytest.mark.parametrize("type", [M.MsgProp, M.MsgReadIndex])
-def test_a_request_that_a_former_leader_sends_back_is_accepted(type: M) -> None:
+def test_a_request_that_a_former_leader_sends_back_is_dropped_quietly(
+    type: M, capfd: pytest.CaptureFixture[str]
+) -> None:
     world = World()
-    request = Message(type, to=LOCAL, from_=LOCAL, entries=[Entry(0, 0, 0, b"request")])
-    world.peers.process(request)
-    assert world.node.stepped == [request]
+    world.peers.process(Message(type, to=LOCAL, from_=LOCAL, entries=[Entry(0, 0, 0, b"request")]))
+    assert world.node.stepped == []
+    assert "unknown member" not in capfd.readouterr().err
 
 
 def test_a_response_of_a_member_that_raft_does_not_know_yet_is_dropped_quietly() -> None:

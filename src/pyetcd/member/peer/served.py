@@ -130,7 +130,7 @@ class Served:
             counters.received_failures += 1
             replies.error(self._server, call, 400, unfitness, self._cluster)
             return
-        if message.from_ != sender and not self._knows(sender):
+        if (message.from_ != sender or sender == self._identity.local_id) and not self._knows(sender):
             _log.warn("rejected Raft message from unknown member", described(message, sender))
             counters.received_failures += 1
             self._refuse_unknown(call, sender)

@@ -5,7 +5,8 @@ Rules that hold here:
 * Raft gets only messages that come from members and are addressed to this one. No refusal is a 403, on which
   the sender would exit. Go etcd sends 500, although its source builds a 403. A removed member learns of its
   removal when it asks for a stream.
-* A request of this member may come back, because a former leader forwards it to its successor.
+* A request of this member may come back, because a former leader forwards it to its successor. It is dropped
+  without a warning, like one that a change of leader has lost.
 * While there is a leader, an unknown sender is verified first. A known member is asked for the member list,
   and the sender's messages are accepted once it appears there. etcd accepts messages from anybody, and some
   of them stop it permanently.
@@ -240,6 +241,8 @@ class Peers:
 
     def process(self, message: Message) -> None:
         """Pass a message to raft. PeerRefusal, InvalidMessage and ProposalDropped mean it had no effect."""
+        if message.from_ == self._cluster.local_id and message.type in FORWARDED:
+            return
         self._check_addresses(message)
         if self._amnesia.is_in_doubt and self._amnesia.holds_back(message):
             return
@@ -328,8 +331,6 @@ class Peers:
         if message.to != cluster.local_id:
             self._warn_rejected("to mismatch member", "mismatch-member-id", message.to)
             raise PeerRefusal(REFUSED, "cannot process message to mismatch member")
-        if sender == cluster.local_id and message.type in FORWARDED:
-            return
         if sender not in self._connected and not self.hears(sender):
             self._warn_rejected("from unknown member", "unknown-member-id", sender)
             raise PeerRefusal(NOT_YET, "cannot process message from unknown member")
