@@ -309,6 +309,8 @@ class Requests:
             revision = chance.choice(
                 (0, -1, MIN_INT64, MAX_INT64, history.compacted, history.current, history.current + 1)
             )
+        if revision == 0 and history.compacted < 0:
+            revision = 1  # after a compaction at 0, etcd gives its hash whenever the latest is asked for
         return CompactionRequest(revision=revision, physical=self._once_in(2))
 
     def hash_kv(self) -> HashKVRequest:

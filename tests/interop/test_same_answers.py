@@ -9,16 +9,19 @@ from __future__ import annotations
 import os
 import random
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import grpc
 import pytest
+from google.protobuf.message import DecodeError
 
 from pyetcd.proto.rpc_pb2 import (
     CORRUPT,
     NONE,
     NOSPACE,
     AlarmRequest,
+    CompactionRequest,
     DeleteRangeRequest,
     DeleteRangeResponse,
     HashKVRequest,
@@ -122,6 +125,9 @@ def is_harmless(kind: type, payload: bytes) -> bool:
             return not ends_go(TxnRequest.FromString(payload))
         except Exception:
             return True
+    if kind is CompactionRequest:  # after one at revision 0, etcd's HashKV no longer follows its data
+        with suppress(DecodeError):
+            return CompactionRequest.FromString(payload).revision != 0
     # A lease of a random ID or for a short time; and upb takes a field of number 0 where there are no fields.
     return kind not in (LeaseGrantRequest, LeaseLeasesRequest)
 
