@@ -20,7 +20,7 @@ from pyetcd.base.gotext import os_error
 from pyetcd.member.applying.emptiness import has_applied_write
 from pyetcd.member.member import Member
 from pyetcd.net.passwords import flaw_of
-from pyetcd.proto.auth_pb2 import UserAddOptions
+from pyetcd.proto.auth_pb2 import User, UserAddOptions
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -30,7 +30,7 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGrantRoleRequest,
 )
 from pyetcd.store.auth.access import ROOT
-from pyetcd.store.auth.passwords import BYTES_MAX, hashed
+from pyetcd.store.auth.passwords import BYTES_MAX, hashed, matches
 from pyetcd.store.auth.store import AuthStore
 from pyetcd.store.storage.files import Files
 
@@ -41,7 +41,7 @@ _log = logs.get("auth")
 
 
 class BadRootPassword(Exception):
-    """`--initial-root-password-file` cannot be used."""
+    """`--initial-root-password-file` cannot be used, or root has another password already."""
 
 
 async def set_up_root(member: Member, files: Files, executor: Executor) -> None:
@@ -57,13 +57,9 @@ async def set_up_root(member: Member, files: Files, executor: Executor) -> None:
         return
     enabled = asyncio.Event()  # it stays set if root disables authentication again at once
     auth.subscribe(enabled.set)
-    user = AuthUserAddRequest(
-        name=ROOT, options=UserAddOptions(no_password=not config.initial_root_password_file)
+    user = await loop.run_in_executor(
+        executor, _root, files, config.initial_root_password_file, member.bcrypt_cost, auth.user(ROOT)
     )
-    if config.initial_root_password_file and auth.user(ROOT) is None:
-        user.hashedPassword = await loop.run_in_executor(
-            executor, _hashed_password, files, config.initial_root_password_file, member.bcrypt_cost
-        )
     # The leader goes first, because every member logs a warning for a step that fails.
     patience_end = loop.time() + config.election_timeout_ms / 1000
     while not enabled.is_set() and member.leader != member.id and loop.time() < patience_end:
@@ -92,8 +88,25 @@ def _next_step(auth: AuthStore, user: AuthUserAddRequest) -> tuple[int, Message]
     return InternalRaftRequest.AUTH_ENABLE_FIELD_NUMBER, AuthEnableRequest()
 
 
-def _hashed_password(files: Files, path: str, cost: int) -> str:
-    """Hash the one line of a file, in the form of a log entry. Raises BadRootPassword."""
+def _root(files: Files, path: str, cost: int, found: User | None) -> AuthUserAddRequest:
+    """Return the request that adds root, with the password at `path` if there is one. Raises BadRootPassword.
+
+    A root that is `found` must have that password, or authentication would lock the operator out. It is not
+    changed, because a member that starts just then would take the cluster for not new, and serve it open.
+    """
+    password = _read_password(files, path) if path else b""
+    if found is not None and not (matches(password, found.password) if path else found.options.no_password):
+        which = f"lacks the password in {path}" if path else "has a password"
+        raise BadRootPassword(
+            f"the new cluster has a user root already, which {which}: give root's password in "
+            "--initial-root-password-file, or start without --initial-auth and enable authentication yourself"
+        )
+    stored = base64.b64encode(hashed(password, cost)).decode() if path else ""
+    return AuthUserAddRequest(name=ROOT, hashedPassword=stored, options=UserAddOptions(no_password=not path))
+
+
+def _read_password(files: Files, path: str) -> bytes:
+    """Return the one line of a file. Raises BadRootPassword."""
     about = f"--initial-root-password-file {path}"
     try:
         data = files.read(path)
@@ -106,4 +119,4 @@ def _hashed_password(files: Files, path: str, cost: int) -> str:
         raise BadRootPassword(f"the password in {about} {flaw}")
     if len(password.encode()) > BYTES_MAX:
         raise BadRootPassword(f"the password in {about} has more than {BYTES_MAX} bytes")
-    return base64.b64encode(hashed(password.encode(), cost)).decode()
+    return password.encode()

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
+from pyetcd.proto.auth_pb2 import UserAddOptions
 from pyetcd.proto.rpc_pb2 import (
     AuthDisableRequest,
     AuthDisableResponse,
     AuthenticateRequest,
     AuthenticateResponse,
+    AuthUserAddRequest,
+    AuthUserAddResponse,
 )
 from pyetcd.server.initial_auth import BadRootPassword
 from pyetcd.store.cluster.side_files import GaveWay
@@ -133,6 +136,33 @@ async def an_empty_password_ends_a_member_before_it_serves(stage: Stage) -> None
     assert not any(machine.is_ready for machine in stage.machines)
 
 
+async def a_root_that_lacks_the_password_is_not_locked_in(stage: Stage) -> None:
+    """A client has added it while the empty cluster was open."""
+    machine = await stage.leader()
+    root = AuthUserAddRequest(name="root", options=UserAddOptions(no_password=True))
+    await stage.ask(machine, AUTH + "UserAdd", root, AuthUserAddResponse)
+    machine.kill()
+    set_flag([machine])
+    stage.start_again(machine)
+    await ends_with(stage, machine, BadRootPassword)
+    assert "has a user root already" in str(machine.failure)
+    assert not machine.is_ready
+
+
+async def an_interrupted_start_goes_on_only_with_the_password_that_root_has_got(stage: Stage) -> None:
+    (machine,) = stage.machines
+    found_anew(stage, [machine])
+    await stage.until(lambda: machine.member and machine.member.auth.revision > 2, "no root", step=0.0001)
+    machine.kill()
+    set_flag([machine], "another")
+    stage.start_again(machine)
+    await ends_with(stage, machine, BadRootPassword)
+    set_flag([machine])
+    stage.start_again(machine)
+    await stage.serves()
+    assert await log_in(stage, machine)
+
+
 async def a_cluster_with_only_its_initial_root_gives_way_to_the_last_copy(stage: Stage) -> None:
     survivor = await settled(stage)
     pair = stage.others(survivor)
@@ -151,5 +181,7 @@ SCHEDULES = (
     Schedule(a_cluster_with_a_key_stays_open_and_needs_no_password),
     Schedule(authentication_that_root_has_disabled_stays_off),
     Schedule(an_empty_password_ends_a_member_before_it_serves, size=1),
+    Schedule(a_root_that_lacks_the_password_is_not_locked_in, size=1),
+    Schedule(an_interrupted_start_goes_on_only_with_the_password_that_root_has_got, size=1),
     Schedule(a_cluster_with_only_its_initial_root_gives_way_to_the_last_copy),
 )
