@@ -22,7 +22,7 @@ from tests.server.archive.archive_tools import archived
 from tests.support.waiting import HANG_SECONDS, until
 
 KEYS = 30
-OLD, NEW = b"clear-password" * 100, b"encrypted" * 100
+OLD, NEW, LATER = b"clear-password" * 100, b"encrypted" * 100, b"later" * 100
 
 
 def rewrite_and_compact(member: Server, *, physical: bool) -> None:
@@ -83,18 +83,35 @@ def test_etcdctl_cleans_the_snapshot_of_a_go_member(tmp_path: Path, is_running: 
     check_restores_with_go(tmp_path / "saved")
 
 
-def test_a_damaged_snapshot_is_left_as_it_is(tmp_path: Path) -> None:
-    with closing(RealEtcd(go_program("etcd"), tmp_path, heartbeat_interval=10, election_timeout=100)) as go:
+@pytest.fixture(scope="module")
+def pages_of_go(tmp_path_factory: pytest.TempPathFactory) -> bytes:
+    """A Go member's snapshot without its hash. It has compacted values, and revisions after those."""
+    directory = tmp_path_factory.mktemp("go")
+    with closing(RealEtcd(go_program("etcd"), directory, heartbeat_interval=10, election_timeout=100)) as go:
         rewrite_and_compact(go, physical=True)
-        pages = bytearray(snapshot_of(go)[:-32])
+        for _ in range(KEYS):
+            go.put(b"later", LATER)
+        return snapshot_of(go)[:-32]
+
+
+@pytest.mark.parametrize(
+    ("part", "why"),
+    [("ID", "expected a branch or leaf"), ("count", "is missing"), ("record", "cut off")],
+)
+def test_a_damaged_snapshot_is_left_as_it_is(tmp_path: Path, pages_of_go: bytes, part: str, why: str) -> None:
+    pages = bytearray(pages_of_go)
     for page in range(2 * 4096, len(pages), 4096):
-        if NEW in pages[page : page + 4096]:
-            pages[page] ^= 0x80  # its ID
+        if (value := pages.find(LATER, page, page + 4096)) >= 0:
+            at = {"ID": page, "count": page + 10, "record": value - 1}[part]  # the value's length ends there
+            pages[at] = (pages[at] - 1 if part == "count" else pages[at] + 1) % 256
     damaged = bytes(pages) + hashlib.sha256(pages).digest()
     (tmp_path / "saved").write_bytes(damaged)
-    with (
-        (tmp_path / "saved").open("r+b") as file,
-        pytest.raises(Unexamined, match="expected a branch or leaf"),
-    ):
-        clean(OsFiles(), file.name, file.fileno())
+    with pytest.raises(Unexamined, match=why):
+        clean(OsFiles(), str(tmp_path / "saved"))
     assert (tmp_path / "saved").read_bytes() == damaged
+
+
+def test_a_file_that_was_removed_during_the_download_is_not_made_anew(tmp_path: Path) -> None:
+    with pytest.raises(Unexamined):
+        clean(OsFiles(), str(tmp_path / "saved"))
+    assert not (tmp_path / "saved").exists()

@@ -116,7 +116,7 @@ def _fetch(client: Client, endpoint: str, part: str, begin: Callable[[], Deadlin
         notes.info("created temporary db file", {"path": part}, caller=f"{SAVER}:83")
         started = time.monotonic_ns()
         size, version = _receive(client, endpoint, part, StreamedFile(OsFiles(), fd).write, begin())
-        _clean(part, fd)
+        _clean(part)
         try:
             os.fsync(fd)
         except OSError as error:
@@ -133,12 +133,12 @@ def _fetch(client: Client, endpoint: str, part: str, begin: Callable[[], Deadlin
     return version
 
 
-def _clean(part: str, fd: int) -> None:
+def _clean(part: str) -> None:
     from pyetcd.cli.etcdctl.commands.snapshot_cleaning import Unexamined, clean
     from pyetcd.store.storage.files import OsFiles
 
     try:
-        clean(OsFiles(), part, fd)
+        clean(OsFiles(), part)
     except Unexamined as error:
         kept = "could not examine the snapshot; it is saved as it came, and may hold compacted values"
         notes.warn(kept, {"error": str(error)}, caller=f"{SAVER}:111")
