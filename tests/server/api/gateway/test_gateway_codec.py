@@ -191,6 +191,8 @@ IS_MINE = {**KEY, "target": "VALUE", "value": "bQ=="}
         ({"compares": [IS_MINE]}, 'unknown field "compares"; comparisons belong in the compare'),
         ({"if": IS_MINE}, 'unknown field "if"'),
         ({"success": [{"compare": [IS_MINE], "request_put": KEY}]}, 'unknown field "compare"'),
+        ({"success": [{"request_put": {**KEY, "compare": [IS_MINE]}}]}, 'unknown field "compare"'),
+        ({**IS_MINE, "success": [{"request_put": KEY}]}, 'unknown field "key"; comparisons belong in'),
     ],
 )
 def test_a_transaction_that_would_lose_a_condition_is_refused(transaction: object, reason: str) -> None:
@@ -206,6 +208,7 @@ def test_a_transaction_that_would_lose_a_condition_is_refused(transaction: objec
         {"compare": [{**KEY, "target": "MOD", "result": "GREATER", "version": 0}]},
         {"compare": [{**KEY, "target": 1, "result": None, "TargetUnion": None}]},
         {"compare": [{**IS_MINE, "comment": "my key"}], "trace": {"id": 7}, "compares": [], "tags": ["key"]},
+        {"compare": [IS_MINE], "trace": {"kind": "key"}},
         {"success": [{"request_put": {**KEY, "note": KEY}}, {"Request": {"RequestPut": KEY}}]},
     ],
 )

@@ -39,7 +39,8 @@ def of_unknown_field(message: str, name: str, text: str, *, names_a_key: bool) -
 
     It `names_a_key` if it is an object with the field `key`, or a list of those.
     """
-    if message in _AROUND_COMPARISONS and names_a_key:
+    is_misplaced = names_a_key and _plain(name) == "compare"
+    if is_misplaced or (message in _AROUND_COMPARISONS and (names_a_key or name == "key")):
         return "comparisons belong in the compare of a transaction, and requests in its success or failure"
     if message == COMPARE and (_plain(name) in _FIELDS or _plain(text) in _WORDS):
         return "a comparison has key, range_end, result, target, and one of " + ", ".join(_TARGETS)

@@ -216,7 +216,7 @@ def _unknown_field(tokens: JsonReader, opened: _Open, name: str) -> Generator[No
 
 
 def _pass_over(tokens: JsonReader) -> Generator[None, None, bool]:
-    """Skip a value. Return whether it is an object with the word `key`, or a list that has such an object."""
+    """Skip a value. Return whether it is an object with the field `key`, or a list with such an object."""
     depth = objects = steps = 0
     names_a_key = False
     while True:
@@ -224,7 +224,7 @@ def _pass_over(tokens: JsonReader) -> Generator[None, None, bool]:
         if kind == tokens_of.STRING:
             if tokens.is_unfinished:
                 yield from tokens.finish()
-            names_a_key |= tokens.string() in ("key", "Key") and objects == 1
+            names_a_key |= tokens.string() in ("key", "Key") and objects == 1 and tokens.is_name
         elif kind in (tokens_of.OPEN_OBJECT, tokens_of.OPEN_LIST):
             depth += 1
             objects += kind == tokens_of.OPEN_OBJECT

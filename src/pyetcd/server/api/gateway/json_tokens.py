@@ -24,6 +24,7 @@ END: Final = 8
 
 PROTO: Final = "proto: "
 _BETWEEN: Final = re.compile(rb"[ \t\r\n,:]*")
+_COLON: Final = re.compile(rb"[ \t\r\n]*:")
 _QUOTE: Final = ord('"')
 _STRING: Final = re.compile(rb'"(?:[^"\\]++|\\.){0,2000}+"', re.DOTALL)
 _NUMBER: Final = re.compile(rb"[-+.0-9eE]+")
@@ -89,6 +90,11 @@ class JsonReader:
     @property
     def raw(self) -> str:
         return self.text[self.start : self.end].decode("utf-8", "replace")
+
+    @property
+    def is_name(self) -> bool:
+        """Whether the token is the name of a field."""
+        return _COLON.match(self.text, self.end) is not None
 
     def string(self) -> str:
         """Return the decoded string, or raise UnfitValue if protojson would reject it. Call this for skipped
