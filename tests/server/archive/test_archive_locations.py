@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from pyetcd.config.server_config import ArchiveConfig
-from pyetcd.server.archive.catalog import find, read_catalogs
+from pyetcd.server.archive.catalog import Catalog, find, read_catalogs
 from pyetcd.server.archive.errors import ArchiveError, Unreadable
 from pyetcd.server.archive.expiry import Obstacles, expire_cluster, expired
 from pyetcd.server.archive.layout import timelines
-from pyetcd.server.archive.lineage import clusters, holder_of
+from pyetcd.server.archive.lineage import clusters, holder_of, left_out
 from pyetcd.server.archive.objects import Objects, open_objects
 from pyetcd.server.archive.replay import read_range
 from pyetcd.server.archive.tips import check_key
@@ -79,6 +79,15 @@ def test_restores_of_snapshots_that_raise_the_cluster_id_retire_only_their_own(o
         origin = Incarnation(FOUNDED + revision)
         last = Made(objects, raised_id(flagged, revision), unix=day * DAY, incarnation=origin)
     assert {each.timeline.name for each in clusters(read_catalogs(objects))} == {stranger.name, last.name}
+
+
+def test_a_log_names_the_timeline_from_before_a_restore_has_raised_the_cluster_id(objects: Objects) -> None:
+    former, revision = Made(objects, 0xCDF818194E3A8C32), 1_000_000_005
+    Made(objects, 0xEF37AD9DC622A7C4)
+    cluster_id = raised_id(former.timeline.cluster_id, revision)
+    own = Made(objects, cluster_id, unix=DAY, incarnation=Incarnation(FOUNDED + revision))
+    others = left_out(Catalog(own.timeline), timelines(objects), since_ms=0)
+    assert [each.timeline.name for each in others] == [former.name]
 
 
 @pytest.mark.parametrize(

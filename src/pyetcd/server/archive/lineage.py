@@ -90,9 +90,10 @@ def _first_revision(catalog: Catalog) -> int:
 
 def left_out(own: Catalog, timelines: Sequence[Timeline], since_ms: int) -> list[Catalog]:
     """Return the other timelines that may have changes of the same cluster since a time."""
-    ours = own.timeline
-    parent = own.origin().restored_from
-    related = [each for each in timelines if each.cluster_id == ours.cluster_id or each.name == parent]
+    ours, origin = own.timeline, own.origin()
+    related = [
+        each for each in timelines if each.cluster_id == ours.cluster_id or _continues(ours, origin, each)
+    ]
     catalogs = [Catalog(each) for each in related if each.name != ours.name]
     return [each for each in catalogs if any(run.end.unix_ms >= since_ms for run in each.runs())]
 
