@@ -174,6 +174,14 @@ def test_a_bump_counts_from_a_compaction_that_has_removed_the_last_records(utl: 
     assert max(content(tmp_path / "data/member/snap/db")[KEY]) == revision_key(60)
 
 
+@pytest.mark.parametrize("bump", [2**63 - 1, 2**64 - 1])
+def test_a_bump_that_leaves_no_revisions_is_refused(utl: Utl, small: Path, tmp_path: Path, bump: int) -> None:
+    flags = "--skip-hash-check", f"--bump-revision={bump}", "--data-dir=data"
+    ran = utl("snapshot", "restore", str(small), *flags)
+    assert (ran.code, (tmp_path / "data").exists()) == (1, False)
+    assert "would leave too few revisions" in ran.err
+
+
 def _started(utl: Utl, made: Made, tmp_path: Path, *flags: str) -> Server:
     """Restore, and start our server on the result."""
     from tests.interop.servers import free_port

@@ -56,6 +56,7 @@ HASH_BYTES: Final = 32
 SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
 DEFAULT_BUMP: Final = 1_000_000_000  # more revisions than a cluster makes in a week at 1,500 writes a second
+RAISED_REVISION_MAX: Final = 1 << 62  # half of those that a signed 64-bit number can hold
 
 _log = logs.get("etcdutl")
 
@@ -358,6 +359,9 @@ class Restoration:
                 "because they can miss changes without an error"
             )
             return
+        if latest + amount > RAISED_REVISION_MAX:
+            most = RAISED_REVISION_MAX - latest
+            raise CannotRestore(f"--bump-revision would leave too few revisions; it may be at most {most}")
         bump_revision(backend, latest, amount)
         cluster = self._new.cluster
         if len(cluster.members) > 1:
