@@ -10,7 +10,7 @@ ONCE_THERE = (
     ),
     defect(
         "a returning member takes entries faster than it applies them",
-        ("member/replication/consensus.py", "objects_bytes >= UNAPPLIED_BYTES_MAX", "objects_bytes < 0"),
+        ("member/replication/consensus.py", "return self._has_backlog", "return False"),
         schedule="a_member_returns_from_the_leaders_disk_near_the_quota",
     ),
     defect(

@@ -58,7 +58,8 @@ WAITING_BYTES_MAX = 64 << 20  # of one follower's proposals; further ones are dr
 # Beyond this, the leader's appends are dropped. Go's leader sends 512 of any size, and at twice as much the
 # log thread's queue would block the loop.
 _UNSYNCED_BYTES_MAX = 128 << 20
-# They are dropped beyond this too. It fits into the log cache, and outlasts the wait for their repetition.
+# They are dropped beyond this too, which fits into the log cache. That ends at half of it, because each
+# pause makes the leader repeat a whole window.
 UNAPPLIED_BYTES_MAX = 48 << 20
 APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
 TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
@@ -128,6 +129,7 @@ class Consensus:
         self._markers: deque[_Marker] = deque()
         self._committed: deque[Entry | Snapshot] = deque()
         self._has_leader = False
+        self._has_backlog = False  # of unapplied entries, for which appends are dropped
         self._is_flush_due = False
         self._saving: Ready | None = None  # its snapshot is being written, nothing else is appended
         self._known_commit = node.committed_index  # the commit index handed to the log
@@ -278,10 +280,12 @@ class Consensus:
         if self._unsynced_bytes() >= _UNSYNCED_BYTES_MAX:
             return True
         is_installing = self._busy and applied == self.begun_anew_at
-        if not unapplied or applied >= self.node.committed_index or is_installing:
-            return False
-        objects_bytes = ENTRY_OBJECT_BYTES * (self.node.last_index - applied)
-        return self._wal.bytes_written - unapplied[0][1] + objects_bytes >= UNAPPLIED_BYTES_MAX
+        size = 0
+        if unapplied and applied < self.node.committed_index and not is_installing:
+            size = self._wal.bytes_written - unapplied[0][1]
+            size += ENTRY_OBJECT_BYTES * (self.node.last_index - applied)
+        self._has_backlog = size >= UNAPPLIED_BYTES_MAX // (2 if self._has_backlog else 1)
+        return self._has_backlog
 
     def _follow_leader(self) -> None:
         """Report that the leader is heard again, and pass forwarded proposals on to a successor."""
