@@ -73,7 +73,8 @@ test-all: test-programs  ## run all tests, also beside Go etcd; WAIVE="go chromi
 	@$(PYTEST) $(ARGS)
 
 test-programs: packages
-	@$(MAKE) --no-print-directory -j2 simulator go-programs
+	@$(MAKE) --no-print-directory --silent -j3 $(STAMP) compiled go-programs
+	@$(MAKE) --no-print-directory simulator
 
 go-programs:
 	@$(PY) -m tests.go_programs
