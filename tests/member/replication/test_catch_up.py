@@ -13,7 +13,8 @@ from pyetcd.member.member import Member
 from pyetcd.member.peer.announcement import NOTHING
 from pyetcd.member.replication import retention, snapshot_out
 from pyetcd.member.replication.spooling import Obstacle
-from pyetcd.proto.rpc_pb2 import DeleteRangeRequest
+from pyetcd.member.upkeep.chores import compact_at
+from pyetcd.proto.rpc_pb2 import AlarmRequest, DeleteRangeRequest
 from pyetcd.raft import Compacted, Message, MessageType
 from pyetcd.store.storage.wal import places
 from tests.member.member_seams import Network, UnsyncedFiles
@@ -23,6 +24,7 @@ from tests.member.whole_members import (
     ask,
     configured,
     content,
+    delete,
     leading,
     learner_of,
     level,
@@ -135,6 +137,49 @@ def test_a_go_follower_gets_a_snapshot_if_the_missing_log_might_exceed_the_quota
     with_one_behind(tmp_path, scene)
 
 
+def test_tombstones_that_keep_the_database_full_make_no_room_for_a_go_follower(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scene(voters: Voters, leader: Member, behind: Member) -> None:
+        await put(leader, b"large", bytes(1_000_000))
+        await compact_at(leader.writes, await delete(leader, b"key-0"))
+        leader.quota.limit_bytes = await leader.upkeep.used_bytes() + 100_000
+        assert leader.store.keeps_latest_tombstones
+        monkeypatch.setattr(leader.transport, "announcement", lambda id: NOTHING)
+        assert await snapshots_until_level(voters, leader, behind) == 1
+
+    with_one_behind(tmp_path, scene)
+
+
+def test_a_member_that_has_missed_the_cure_of_a_full_quota_raises_no_alarm(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with voting(tmp_path, 3, quota_backend_bytes=1_000_000) as voters:
+            leader = await voters.led()
+            behind, other = voters.others(leader)
+            for _ in range(7):
+                await put(leader, b"ballast-%d" % leader.store.revision, bytes(100_000))
+            for _ in range(3):
+                await put(leader, b"scratch", bytes(100_000))
+            await leader.backend.commit()
+            await put(leader, b"scratch", VALUE)
+            await until(lambda: behind.alarms.no_space)
+            await behind.backend.commit()
+            voters.network.isolated.add(behind.id)
+            await compact_at(leader.writes, await delete(leader, b"scratch"))
+            await level(leader, other)
+            for member in (other, leader):
+                await member.upkeep.used_bytes()
+                await member.upkeep.defragment()
+            for alarm in leader.alarms.active():
+                await ask(leader, AlarmRequest(action="DEACTIVATE", memberID=alarm.memberID, alarm="NOSPACE"))
+            await write(leader)
+            await snapshots_until_level(voters, leader, behind)
+            await asyncio.sleep(0.1)
+            assert not leader.alarms.active()
+
+    run(work())
+
+
 def test_a_follower_that_needs_a_snapshot_right_after_another_is_reported(tmp_path: Path) -> None:
     async def scene(voters: Voters, leader: Member, behind: Member) -> None:
         assert await snapshots_until_level(voters, leader, behind) == 1
@@ -242,7 +287,7 @@ def test_a_new_member_gets_a_snapshot_though_the_disk_has_the_whole_log(tmp_path
         network = Network()
         async with leading(network, configured(tmp_path / "1"), UnsyncedFiles()) as leader:
             await write(leader)
-            leader.catch_up._backend = SimpleNamespace(size_bytes=1 << 30)
+            leader.catch_up._backend = SimpleNamespace(size_bytes=1 << 30, database=leader.backend.database)
             with pytest.raises(Compacted):
                 leader.catch_up.term(7, 1)  # a founder that has only its founding entries is new too
             assert leader.catch_up.term(7, 2) == 2

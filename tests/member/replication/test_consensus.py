@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.member.replication import consensus
 from pyetcd.member.replication.consensus import APPLY_SECONDS, WAITING_BYTES_MAX
 from pyetcd.raft import (
     ConfChange,
@@ -105,6 +106,25 @@ def test_a_restart_applies_the_same_log_again(tmp_path: Path) -> None:
     again.lead()
     again.until(lambda: len(again.applied) == 100)
     assert again.applied == before
+    again.close()
+
+
+def test_entries_from_before_a_restart_count_as_unapplied(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(consensus, "UNAPPLIED_BYTES_MAX", 50_000)
+    member = SoleVoter(tmp_path)
+    member.lead()
+    for data in (b"slow", bytes(60_000), b"last"):
+        member.consensus.propose(data)
+        member.until(lambda data=data: data in member.applied)
+    member.close()
+    again = SoleVoter(tmp_path, busy_on=b"slow")
+    again.until(lambda: again.applied == [b"slow"])
+    assert again.consensus.node._has_full_log
+    again.consensus.resume()
+    again.until(lambda: b"last" in again.applied)
+    assert not again.consensus.node._has_full_log
     again.close()
 
 

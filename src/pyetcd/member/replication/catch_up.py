@@ -8,6 +8,7 @@ A follower gets a snapshot instead:
 * if it lags by more than a `--snapshot-catchup-entries` that the user has given;
 * if the log that it lacks is larger than the database;
 * if that log might not fit below the quota, and the follower does not wait for its compactions, as Go etcd;
+* if this member has defragmented since, because the follower would keep a file that may be full;
 * if its entries lie before the marker from which this member has started, or before a received snapshot;
 * if a segment has been purged, or cannot be read. Nothing holds a segment back.
 
@@ -73,6 +74,8 @@ class CatchUp:
         self._wake = wake
         self._followers: dict[int, _Follower] = {}
         self._reading = asyncio.Lock()
+        self._database = opened.backend.database  # as of the last tick
+        self._defragmented_index = 0  # the applied index when `_database` last changed
 
     def term(self, to: int, index: int) -> int:
         piece = self._places.find(index)
@@ -80,11 +83,12 @@ class CatchUp:
             raise Compacted
         if self._lag_entries_max and self._node.applied_index - index > self._lag_entries_max:
             raise Compacted
-        missed_bytes = self._places.bytes_from(piece)
-        if missed_bytes > self._backend.size_bytes:
+        missed_bytes, size_bytes = self._places.bytes_from(piece), self._backend.size_bytes
+        if missed_bytes > size_bytes or index < self._defragmented_index:
             raise Compacted
         # The follower's file and quota are unknown, so this member's stand for them.
-        if not self._is_paced(to) and not self._quota.has_room(PAGE_FACTOR * missed_bytes):
+        quota_bytes = self._quota.limit_bytes
+        if quota_bytes and not self._is_paced(to) and size_bytes + PAGE_FACTOR * missed_bytes >= quota_bytes:
             raise Compacted
         return piece.term
 
@@ -117,7 +121,10 @@ class CatchUp:
         return []
 
     def tick(self) -> None:
-        """Forget the followers that have reached the cache, and those that take no appends."""
+        """Note a defragmentation, and forget the followers that have reached the cache or take no appends."""
+        if self._backend.database is not self._database:
+            self._database = self._backend.database
+            self._defragmented_index = self._node.applied_index
         for id, follower in list(self._followers.items()):
             progress = self._node.progress().get(id)
             is_served = (

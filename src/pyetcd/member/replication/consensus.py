@@ -53,6 +53,7 @@ from pyetcd.raft import (
     Snapshot,
 )
 from pyetcd.raft.codec import encode_conf_state
+from pyetcd.raft.types import encoded_size
 
 WAITING_BYTES_MAX = 64 << 20  # of one follower's proposals; further ones are dropped
 # Beyond this, the leader's appends are dropped. Go's leader sends 512 of any size, and at twice as much the
@@ -126,6 +127,10 @@ class Consensus:
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
         self._appending: deque[_Append] = deque()
         self._unapplied: deque[tuple[int, int]] = deque()  # the last index and the offset of such appends
+        last_index = self._storage.last_index()
+        if last_index > node.applied_index:  # the entries that the start has read count as one append
+            replayed = self._storage.entries(node.applied_index + 1, last_index + 1)
+            self._unapplied.append((last_index, self._wal.bytes_written - encoded_size(replayed)))
         self._markers: deque[_Marker] = deque()
         self._committed: deque[Entry | Snapshot] = deque()
         self._has_leader = False

@@ -42,7 +42,7 @@ _OBSTACLES = {  # the evidence and the cure, by the label `cause`
     ),
     "log": (
         "no longer had the entries after a snapshot when the member asked for them",
-        "# Raise --max-wals on {name}, leave out --snapshot-catchup-entries, or write less for a while.",
+        "# Raise --max-wals on {name}, drop --snapshot-catchup-entries, write less, or speed up the link.",
     ),
 }
 
