@@ -101,6 +101,7 @@ def a_child_has_a_current_mirror_but_not_its_parents_registration(endpoint):
 
 def a_child_follows_its_parents_settings(endpoint):
     client = pyetcd.connect(endpoint, timeout=60)
+    logging.getLogger("pyetcd.client").setLevel(logging.ERROR)
     settings = client.settings("", make_dataclass("Flags", [("limit", int, 0)]))
     assert settings.wait_revision(client.put("limit", "1").revision)
 

@@ -122,8 +122,7 @@ class AsyncJob:
             await self._give_back(txn.delete(entry.claim_key))
             return
         note = txn.put(entry.failed_key, reason[:_REASON_CHARACTERS_MAX].encode(errors="backslashreplace"))
-        if await self._give_back(txn.delete(entry.claim_key), txn.delete(entry.item.key), note):
-            logger().error("%s is set aside: %s", self._title, reason)
+        await self._give_back(txn.delete(entry.claim_key), txn.delete(entry.item.key), note)
 
     async def release(self) -> None:
         """Give the job back without counting this attempt."""
@@ -141,6 +140,8 @@ class AsyncJob:
                 await self.finish()
             elif isinstance(error, Exception):
                 await self.fail(repr(error))
+                if self._has_left_worker and self.attempt >= self._crew.attempts:
+                    logger().error("%s is set aside: %r", self._title, error)
             else:
                 await self.release()
 
@@ -173,7 +174,7 @@ class AsyncJob:
             raise worker._error()
         self._leave_worker()
 
-    async def _give_back(self, *operations: txn.AnyOperation) -> bool:
+    async def _give_back(self, *operations: txn.AnyOperation) -> None:
         """End the claim with `operations`. Without a prompt answer, the end of the lease ends the claim."""
         self._begin_end()
         connection, give_back = self._crew.connection, txn.when(self.guard).then(*operations)
@@ -182,7 +183,6 @@ class AsyncJob:
                 connection, give_back, connection.cleanup_deadline(), self._title
             ):
                 self._leave_worker()
-        return self._has_left_worker
 
     def _note_end(self) -> None:
         """Tell the work that the lease has ended. Work that is ending the job must not be cancelled."""
