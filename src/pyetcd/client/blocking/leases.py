@@ -277,7 +277,7 @@ class Lease(Owned):
     def _renew(self) -> None:
         # A member may hold the request for a leader that is gone, so leave time for another attempt.
         seconds = min(self.ttl / RENEWALS_PER_TTL, ATTEMPT_SECONDS_MAX)
-        sent_at = monotonic()
+        due_at, sent_at = self._renewal_due_at(), monotonic()
         try:
             ttl = self._calls._renew(self._id, CancellableDeadline(seconds, self._ended.is_set))
         except errors.LeaseNotFound:
@@ -285,11 +285,16 @@ class Lease(Owned):
         else:
             self.ttl, self._expires_at = ttl, sent_at + ttl
             # Only an answer counts: more workers help with a distant cluster, but not in an outage.
-            self._renewal.note_load((monotonic() - sent_at) * RENEWALS_PER_TTL / self.ttl)
+            interval = ttl / RENEWALS_PER_TTL
+            if sent_at - due_at > interval / 4:  # the present workers fall behind
+                self._renewal.note_load((monotonic() - sent_at) / interval)
 
     def _until_renewal(self) -> float:
+        return max(0.0, self._renewal_due_at() - monotonic())
+
+    def _renewal_due_at(self) -> float:
         renewed_at = self._expires_at - self.ttl
-        return max(0.0, renewed_at + self.ttl / RENEWALS_PER_TTL - monotonic())
+        return renewed_at + self.ttl / RENEWALS_PER_TTL
 
     def _watch_clock(self) -> None:
         """Notice the end of the TTL, and report any loss."""
