@@ -14,7 +14,7 @@ import yaml
 from tests.support.conda_programs import conda_program
 
 CHART = Path(__file__).parents[2] / "packaging/helm/pyetcd"
-RELEASED = Path(__file__).with_name("pyetcd-0.7.0.tgz")  # the oldest chart from which one may upgrade
+RELEASED = Path(__file__).with_name("pyetcd-0.8.0.tgz")  # the oldest chart from which one may upgrade
 SECONDS = 700
 
 Object = dict[str, Any]
