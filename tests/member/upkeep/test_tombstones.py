@@ -21,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGrantRoleRequest,
     CompactionRequest,
     DeleteRangeRequest,
+    LeaseGrantRequest,
     PutRequest,
     RequestOp,
     TxnRequest,
@@ -92,6 +93,8 @@ def test_tombstones_beyond_the_quota_leave_room_for_one_revision(tmp_path: Path)
             await member.writes.send_alarm(
                 AlarmRequest(action=AlarmRequest.DEACTIVATE, memberID=member.id, alarm=NOSPACE)
             )
+            assert not member.quota.has_room(1)  # as for the log that a returning follower would replay
+            assert not member.quota.fits(LeaseGrantRequest(TTL=60))  # grants make no revision, so never end
             await put_as_a_client()
             with pytest.raises(errors.NO_SPACE):
                 await put_as_a_client()

@@ -95,7 +95,18 @@ class Quota:
         if not self.is_nearly_full():
             return True
         cost = cost_of(request)
-        return not cost or self.has_room(cost)
+        return not cost or self.allows(cost)
+
+    def allows(self, cost: int) -> bool:
+        """Whether a write of this cost has room, or may make the revision that frees the tombstones.
+
+        A lease grant, which costs less than any key, makes no revision.
+        """
+        return self.has_room(cost) or (
+            cost >= KEY_COST
+            and self._store.keeps_latest_tombstones
+            and self._backend.size_in_use_bytes > ROOM_SHARE * (self.limit_bytes or 0)
+        )
 
     def has_room(self, cost: int) -> bool:
         if self.limit_bytes is None:
@@ -103,9 +114,4 @@ class Quota:
         if self._room_as_of != self._backend.commits:  # only a commit changes the size
             self._room_as_of = self._backend.commits
             self._room = self.limit_bytes - self._backend.size_bytes
-        if cost < self._room:
-            return True
-        return (
-            self._store.keeps_latest_tombstones
-            and self._backend.size_in_use_bytes > ROOM_SHARE * self.limit_bytes
-        )
+        return cost < self._room

@@ -173,7 +173,7 @@ class Writes:
     ) -> bytes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
         later called with `call` and the outcome. `meta` has the caller and its deadline."""
-        if cost and not self._quota.has_room(cost):
+        if cost and not self._quota.allows(cost):
             if self._limits.has_limits and meta is not None:
                 self._check_before_alarm(request, payload, meta)
             self.raise_no_space()
