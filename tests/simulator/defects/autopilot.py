@@ -150,4 +150,26 @@ OF_PROMOTIONS = (
     ),
 )
 
-DEFECTS = IMAGINED + OF_HEALING + OF_PROMOTIONS
+OF_TOMBSTONES = (
+    defect(
+        "the tombstones of a large deletion keep the database full",
+        ("member/upkeep/auto_disarm.py", "if (alarms or is_pressed) and await", "if False and await"),
+        schedule="the_autopilot_frees_the_tombstones_of_small_keys",
+    ),
+    defect(
+        "freeing tombstones discards later history",
+        ("member/upkeep/tombstones.py", "self._compact(revision)", "self._compact(self._store.revision)"),
+        schedule="freeing_tombstones_keeps_later_history",
+    ),
+    defect(
+        "a member that crashes while it frees tombstones leaves its key behind",
+        (
+            "member/upkeep/tombstones.py",
+            "        await write(InternalRaftRequest.DEL",
+            "            await write(InternalRaftRequest.DEL",
+        ),
+        schedule="a_crash_while_tombstones_are_freed_leaves_no_key",
+    ),
+)
+
+DEFECTS = IMAGINED + OF_HEALING + OF_PROMOTIONS + OF_TOMBSTONES

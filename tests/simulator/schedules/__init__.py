@@ -28,6 +28,7 @@ MODULES = (
     "healing_limits",
     "healing_decisions",
     "quota",
+    "tombstones",
     "teams",
     "slow_disks",
     "slow_spells",

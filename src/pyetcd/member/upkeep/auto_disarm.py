@@ -92,7 +92,7 @@ class Disarming:
     async def for_ever(self, check_seconds: float, early_bytes: float) -> None:
         """With `early_bytes`, defragment before the alarm too, once more is in use or the file is full."""
         backend = self._backend
-        has_had_alarm = False  # since the file became full; freeing tombstones clears the alarm early
+        must_shrink = False  # the full file has had an alarm, or its tombstones were freed
         while True:
             await asyncio.sleep(check_seconds)
             size, used, packed = backend.size_bytes, backend.size_in_use_bytes, backend.packed_bytes
@@ -105,13 +105,14 @@ class Disarming:
             is_early = early_bytes < math.inf and is_pressed and gain > size * GAIN_SHARE
             delays_vote = packed < self._quota_bytes <= size and self._is_learner()
             alarms = self._alarms.active(NOSPACE)
-            has_had_alarm = is_full and (has_had_alarm or bool(alarms))
+            must_shrink = is_full and (must_shrink or bool(alarms))
             try:
                 if (alarms or is_pressed) and await self._free_tombstones():
+                    must_shrink = True
                     continue
                 if self._send and not is_full and self._has_own_alarm():
                     await self._disarm(self._send)
-                elif delays_vote or ((is_early or has_had_alarm) and packed <= self._room_bytes):
+                elif delays_vote or ((is_early or must_shrink) and packed <= self._room_bytes):
                     await self._give_back()
             except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
                 text = error.message if isinstance(error, EtcdError) else str(error)

@@ -46,12 +46,14 @@ class KeptTombstones:
         return self._store.revision == self._revision
 
     async def free(self) -> None:
-        """Compact the one revision after the measured one, and make it first if necessary."""
-        revision = self._revision + 1
+        """Compact the one revision after the measured one, and make it first if necessary.
+
+        `REVISION_KEY` is deleted in any case, because an earlier attempt may have ended after its put.
+        """
+        revision, write = self._revision + 1, self._writes.request_as_root
         if self.need_a_write:
-            write = self._writes.request_as_root
             await write(InternalRaftRequest.PUT_FIELD_NUMBER, PutRequest(key=REVISION_KEY))
-            await write(InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER, DeleteRangeRequest(key=REVISION_KEY))
+        await write(InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER, DeleteRangeRequest(key=REVISION_KEY))
         try:
             await self._compact(revision)
         except errors.COMPACTED:  # by another member
