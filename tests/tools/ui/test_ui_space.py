@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
-from pyetcd import Client, NoSpace, connect
+import pytest
+
+from pyetcd import Client, NoSpace, connect, explore
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest, AlarmResponse
+from pyetcd.tools.ui.cluster import disarm
+from pyetcd.tools.ui.context import Context
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.programs import GO, OURS
 from tests.explore.explore_data import fill
@@ -115,3 +119,20 @@ def test_the_tombstones_of_small_keys_are_named_and_go_with_the_alarm(kind: str,
             ui.result("disarm", kind="NOSPACE")
             assert (client.maintenance.status().db_size < 100_000, client.count()) == (True, 0)
             assert not client.maintenance.alarms()
+
+
+def test_disarming_frees_the_tombstones_of_a_large_database_that_has_later_revisions(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyetcd.explore.replay.BYTES_MAX", 1000)  # so that this database counts as large
+    with (
+        Cluster(tmp_path, [OURS], unsafe_no_fsync=True, quota_backend_bytes=1_000_000) as cluster,
+        connect(cluster.members[0].client_url, timeout=SECONDS) as client,
+        closing(explore.Monitor(client)) as monitor,
+    ):
+        fill(client, {b"/seen/%0999d" % number: b"" for number in range(200)})
+        client.compact(client.delete("/seen/", prefix=True).revision, physical=True)
+        first, _ = (client.put("later", value).revision for value in ("1", "2"))
+        disarm(Context(client, monitor, may_write=True), kind="NOSPACE")
+        assert client.maintenance.status().db_size < 100_000
+        assert client.get("later", revision=first).value == b"1"
