@@ -99,6 +99,7 @@ def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
     tab.press("Check thoroughly")
     random = Random(1)
     for _ in range(50):
+        client.range("/shop/catalog/00", prefix=True)  # to count as heavy, also on a slow machine
         for _ in range(random.randrange(10)):
             client.put(f"/shop/carts/{random.randrange(9):04}", "{}")
         for _ in range(random.randrange(30)):
