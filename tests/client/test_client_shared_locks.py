@@ -142,6 +142,18 @@ def test_a_second_job_on_a_pools_thread_frees_no_lock_of_the_first(other, elsewh
     assert (first.held, keys(other)) == (True, {first.key})
 
 
+@each_kind
+def test_a_failed_attempt_stands_for_no_acquisition_that_was_handed_out(other, kind):
+    lock = shared(other, kind)
+    lock.acquire()
+    first = lock.acquisition
+    assert not lock.try_acquire()
+    for call in (lambda: lock.guard, lambda: lock.acquisition, lock.release):
+        with pytest.raises(RuntimeError, match="not acquired"):
+            call()
+    assert (first.held, keys(other)) == (True, {first.key})
+
+
 def test_a_caller_may_wait_for_an_acquisition_that_it_has_handed_out(other):
     lock = other.lock("job", ttl=LONG)
     with ThreadPoolExecutor() as pool:

@@ -213,7 +213,9 @@ class AsyncLock[Held: AsyncAcquisition = AsyncAcquisition]:
         return [held for contender, held in self._acquisitions.copy().items() if contender.caller is caller]
 
     def _own(self, caller: object) -> Held:
-        if own := self._made_by(caller):
+        """Return the caller's latest acquisition. After a failure, not one that it has handed out."""
+        own = self._made_by(caller)
+        if own and (self._has_won[caller] or not own[-1]._claim.is_handed_out):
             return own[-1]
         raise RuntimeError(f"{self._contest.title} {_REMEDY}")
 
