@@ -74,6 +74,13 @@ def test_a_worker_that_is_cut_off_loses_its_shards_and_gets_its_share_back(join,
 
 
 @only_pyetcd
+def test_a_copy_of_a_workers_key_without_its_lease_gets_no_share(join, witness, other):
+    other.put("orders/workers/copied", "2")
+    join("a", 2)
+    spread(witness, a=2)
+
+
+@only_pyetcd
 def test_a_worker_with_another_count_is_refused(join, witness):
     join("a", 2)
     spread(witness, a=2)

@@ -127,12 +127,13 @@ class Shards:
             if self._stopped.is_set():
                 return
             self._client._connection.check_open()
-            if mirror.connected and key in (keys := mirror.snapshot()):
+            if mirror.connected and key in (keys := mirror.snapshot()) and keys[key].lease:
                 self._balance(keys, self._share_of(keys, key), work)
             self._news.wait(_LOOK_SECONDS)
 
     def _share_of(self, keys: MirrorSnapshot, key: bytes) -> int:
-        workers = [item for item in keys.values() if item.key.startswith(self._workers_prefix)]
+        """Return how many shards the worker `key` must have. A key without a lease is no live worker."""
+        workers = [item for item in keys.values() if item.lease and item.key.startswith(self._workers_prefix)]
         workers.sort(key=attrgetter("create_revision"))
         if workers[0].value != b"%d" % self._count:
             count = workers[0].value.decode(errors="replace")
