@@ -168,6 +168,63 @@ def test_a_claim_that_a_restore_has_undone_is_fenced_and_noticed(server, other, 
     assert (first.wait_lost(PATIENCE), second.held) == (True, True)
 
 
+@only_pyetcd
+def test_a_claim_that_a_restore_has_brought_back_does_not_stay_with_its_worker(server, other, tmp_path):
+    queue = queue_of(other)
+    queue.put("", id="a")
+    job = queue.claim(0)
+    restore = backed_up(server, tmp_path)
+    job.finish()
+    restore()
+    other.get("k")
+    assert queue.claim(0).attempt == 2
+
+
+def test_copies_of_keys_without_their_leases_hold_no_job_back_in_silence(client, other, faults):
+    queue = queue_of(client)
+    for name in "ab":
+        queue.put("", id=name)
+    other.put("q/workers/copied", "")
+    job = queue.claim(0)
+    assert job.id == "a"
+    (claim,) = other.list("q/claims/")
+    faults.end_lease(job)
+    other.put(claim.key, claim.value)
+    with pytest.raises(pyetcd.Conflict, match=claim.key_text):
+        queue.claim(0)
+    other.delete(claim.key)
+    assert queue.claim(0).id == "a"
+
+
+@only_pyetcd
+@pytest.mark.parametrize("ending", [SystemExit, asyncio.CancelledError])
+def test_a_job_that_ends_its_workers_with_no_ordinary_exception_is_set_aside(server, other, ending):
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            with suppress(ending):
+                async with await queue_of(client, attempts=1).claim(0):
+                    raise ending
+
+    queue_of(other).put("", id="a")
+    asyncio.run(main())
+    assert [job.id for job in queue_of(other).failed()] == ["a"]
+
+
+@only_pyetcd
+def test_cancelling_a_worker_costs_its_job_no_attempt(server, other):
+    async def work(job):
+        asyncio.current_task().cancel()
+        await asyncio.Future()
+
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            await asyncio.wait([asyncio.create_task(queue_of(client).run(work))])
+
+    queue_of(other).put("")
+    asyncio.run(main())
+    assert queue_of(other).claim(0).attempt == 1
+
+
 def test_workers_do_each_job_once_and_one_at_a_time(other, running, witness, faults):
     def work(job):
         with witness.at_work(job.id, job.attempt):

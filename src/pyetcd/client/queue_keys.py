@@ -67,6 +67,14 @@ class QueueKeys:
         return Entry(job_id.decode(errors="replace"), int(item.value), item, *keys)
 
     def unclaimed(self, entries: list[KeyValue], claims: list[KeyValue]) -> list[KeyValue]:
+        """Return the entries without a claim. Raise Conflict for a claim that would never end."""
+        for claim in claims:
+            if not claim.lease:
+                raise errors.Conflict(
+                    f"the claim {claim.key!r} has no lease, so its job would wait for ever: "
+                    "delete that key if its worker has stopped",
+                    ABORTED,
+                )
         claimed = {self.entries + item.key.removeprefix(self.claims) for item in claims}
         return [item for item in entries if item.key not in claimed]
 
@@ -84,7 +92,8 @@ class QueueKeys:
 
 
 def in_line(workers: list[KeyValue]) -> list[KeyValue]:
-    return sorted(workers, key=attrgetter("mod_revision"))
+    """Return the workers in the order in which they have asked. A key without a lease is only a copy."""
+    return sorted((item for item in workers if item.lease), key=attrgetter("mod_revision"))
 
 
 def not_taken_by(ahead: list[KeyValue], unclaimed: list[KeyValue]) -> list[KeyValue]:

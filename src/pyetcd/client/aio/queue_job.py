@@ -46,8 +46,8 @@ class FinishedIds:
 class AsyncJob:
     """A job that one worker has claimed. Any thread or task may use it, and one of them must end it.
 
-    A `with` block finishes it, or after an exception lets it fail. An interruption such as Ctrl-C or a
-    cancellation releases it instead.
+    A `with` block finishes it, or after an exception lets it fail. Ctrl-C or the cancellation of its task
+    releases it instead.
     """
 
     id: str
@@ -138,12 +138,12 @@ class AsyncJob:
         with Finally(self._drop):
             if error is None:
                 await self.finish()
-            elif isinstance(error, Exception):
+            elif _is_interruption(error):
+                await self.release()
+            else:
                 await self.fail(repr(error))
                 if self._has_left_worker and self.attempt >= self._crew.attempts:
                     logger().error("%s is set aside: %r", self._title, error)
-            else:
-                await self.release()
 
     def _begin_end(self) -> None:
         try:
@@ -199,3 +199,10 @@ class AsyncJob:
         self._unended.clear()
         if not self._has_left_worker:
             self._worker._drop()
+
+
+def _is_interruption(error: BaseException) -> bool:
+    """Return whether `error` comes from outside the work. `sys.exit` or a `gevent.Timeout` may be its own."""
+    if runtime.is_cancellation(error):
+        return runtime._must_propagate(error)
+    return isinstance(error, KeyboardInterrupt | GeneratorExit)

@@ -135,7 +135,7 @@ class AsyncQueue:
 
     async def _seek(self, deadline: Deadline) -> AsyncJob | None:
         if spare := self._crew.take_spare():
-            with suppress(errors.LeaseNotFound):  # it was revoked while it rested
+            with suppress(errors.LeaseNotFound, errors.LockLost):  # revoked or restored while it rested
                 return await self._seek_with(spare, deadline)
         return await self._seek_with(runtime._unstarted(Worker, self._crew), deadline)
 

@@ -118,8 +118,8 @@ class Worker(Tenure):
         """Read the front of the queue. If it `asks`, go to the end of the workers' line too."""
         crew, keys = self._crew, self._keys
         joins = [txn.put(self._line_key, b"", lease=self)] if asks else []
-        claims = txn.get(keys.claims, prefix=True, keys_only=True)
-        workers = txn.get(keys.workers, prefix=True, keys_only=True)
+        claims = txn.get(keys.claims, prefix=True)  # with `keys_only`, Go etcd would omit the leases
+        workers = txn.get(keys.workers, prefix=True)
         while True:
             entries = txn.get(keys.entries, prefix=True, limit=crew.entries_to_read)
             look = txn.when().then(*joins, claims, workers, entries)
@@ -130,6 +130,8 @@ class Worker(Tenure):
             if len(first.items) >= needed or not first.more:
                 break
             joins = []
+        if any(item.lease == self.id for item in result[claims].items):  # our renewals would keep it for ever
+            self._lose("a restore has brought back the claim of its earlier job")
         place = next((at for at, item in enumerate(line) if item.key == self._line_key), None)
         self._is_in_line = place is not None
         return _View(result.revision, keys.unclaimed(first.items, result[claims].items), line[:place])

@@ -132,7 +132,7 @@ class Queue:
 
     def _seek(self, deadline: Deadline) -> Job | None:
         if spare := self._crew.take_spare():
-            with suppress(errors.LeaseNotFound):  # it was revoked while it rested
+            with suppress(errors.LeaseNotFound, errors.LockLost):  # revoked or restored while it rested
                 return self._seek_with(spare, deadline)
         return self._seek_with(runtime._unstarted(Worker, self._crew), deadline)
 
