@@ -143,7 +143,7 @@ def test_a_size_is_rounded_to_two_digits_or_three(n: int, text: str) -> None:
         ("a,", ["a", ""]),
         ('"a,b",c', ["a,b", "c"]),
         ('"say ""hi"""', ['say "hi"']),
-        ("a\nb", ["a"]),
+        ("a\nb,\nc\n", ["a", "b", "c"]),
     ],
 )
 def test_a_list_is_split_at_commas_outside_quotes(text: str, items: list[str]) -> None:

@@ -8,7 +8,8 @@ Scripts depend on these rules:
 * Errors use cobra's wording.
 
 argparse supports little of this. Unlike cobra, this parser drops no word: it refuses a surplus argument, an
-unknown subcommand, and `true` or `false` as the word after a switch.
+unknown subcommand, `true` or `false` as the word after a switch, and a flag that would become an argument or
+another flag's value.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cli.flag import Flag
 from pyetcd.net.passwords import password_refusal
 
+_DASHES = "-\u2010\u2011\u2012\u2013\u2014\u2015\u2212"  # editors and web pages turn `--` into these
 SUGGESTION_DISTANCE = 2
 
 
@@ -153,9 +155,16 @@ class Invocation:
         """Return the switch that stands directly before `word` on the command line, if there is one."""
         before = {first for first, second in pairwise(self.argv) if second == word}
         for flag in self.flags.values():
-            if flag.kind == "bool" and before & {f"--{flag.name}", f"-{flag.shorthand}"} - {"-"}:
+            if flag.kind == "bool" and before & flag.spellings:
                 return flag
         return None
+
+    def range_end(self, word: str) -> str:
+        """Return an argument that ends a range. Raise Exit if it is a flag for ranges without its dashes."""
+        if word in ("prefix", "from-key") and self.dash is None:
+            remedy = f"write --{word}, or put -- before it if that is meant"
+            raise Exit(BAD_ARGS, f"the word {word} would be the end of a range: {remedy}")
+        return word
 
     def refuse_passwords(self, *flags: str) -> None:
         """Raise Exit if a URL in one of these flags has a password."""
@@ -270,6 +279,7 @@ def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
         raise CommandHelpWanted(command)
     call = Invocation(command, plain, dash, argv)
     _refuse_values_of_switches(call)
+    _refuse_mistyped_flags(call)
     _check_arguments(call)
     missing = [f'"{flag.name}"' for flag in command.flags if flag.required and not flag.changed]
     if missing:
@@ -285,6 +295,18 @@ def _refuse_values_of_switches(call: Invocation) -> None:
                 BAD_ARGS,
                 f"--{flag.name} takes its value after an equals sign: write --{flag.name}={word.lower()},"
                 f" or put the argument {word} before the flag",
+            )
+
+
+def _refuse_mistyped_flags(call: Invocation) -> None:
+    """Raise Exit for an argument that is a flag with a typographic dash, or with a blank before it."""
+    for word in call.args[: call.dash]:
+        written = word.strip().partition("=")[0]
+        if (name := written.lstrip(_DASHES)) != written and name in call.flags:
+            raise Exit(
+                BAD_ARGS,
+                f"{gotext.quote(written)} has a typographic dash or follows a stray blank:"
+                f" type --{name} anew, or put -- before it if it is an argument",
             )
 
 
@@ -315,10 +337,17 @@ def _long_flag(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
         _set(flag, value)
     elif flag.kind == "bool":
         _set(flag, "true")
-    elif rest:
-        _set(flag, rest.pop(0))
-    else:
+    elif not rest:
         raise BadCommandFlag(f"flag needs an argument: --{name}")
+    elif _is_flag(flags, rest[0]):  # an unset variable leaves no word, as in `--prefix $P --dry-run`
+        remedy = f"if the flag after it is meant as its value, write --{name}=VALUE"
+        raise BadCommandFlag(f"flag needs an argument: --{name} ({remedy})")
+    else:
+        _set(flag, rest.pop(0))
+
+
+def _is_flag(flags: dict[str, Flag], word: str) -> bool:
+    return any(word.partition("=")[0] in flag.spellings for flag in flags.values())
 
 
 def _short_flags(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
@@ -348,6 +377,8 @@ def _text(data: bytes) -> str:
 
 
 def _set(flag: Flag, text: str) -> None:
+    if flag.is_single and flag.changed and text != flag.value:
+        raise BadCommandFlag(f"--{flag.name} is given twice, but takes only one value")
     try:
         flag.set(text)
     except gotext.GoValueError as error:

@@ -14,7 +14,7 @@ class Flag:
 
     `kind` is `string`, `bool`, `int` or `uint` (both 64 bits), `uint32`, `duration` (nanoseconds) or
     `strings` (a comma-separated list). `choices` are offered by shell completion and do not restrict the
-    value.
+    value. A repeated flag keeps its last value, or is refused if it `is_single`.
     """
 
     __slots__ = (
@@ -22,6 +22,7 @@ class Flag:
         "choices",
         "default",
         "hidden",
+        "is_single",
         "kind",
         "name",
         "required",
@@ -50,8 +51,13 @@ class Flag:
         self.hidden = hidden
         self.choices = choices
         self.required = False
+        self.is_single = False
         self.with_days = False
         self.changed = False
+
+    @property
+    def spellings(self) -> frozenset[str]:
+        return frozenset((f"--{self.name}", f"-{self.shorthand}")) - {"-"}
 
     def set(self, text: str) -> None:
         """Parse and store a value from the command line or the environment. Raises GoValueError."""
@@ -84,8 +90,8 @@ class Flag:
 
 
 def split_list(text: str) -> list[str]:
-    """Split the first line of `text` into comma-separated values, as Go's encoding/csv does."""
-    line = text.split("\n", 1)[0]
+    """Split `text` at commas, as Go's encoding/csv does, and at line breaks, where pflag would stop."""
+    line = text.strip().replace(",\n", ",").replace("\n", ",") if "\n" in text else text
     if not line:
         return []
     items: list[str] = []
@@ -131,6 +137,13 @@ def switch(name: str, usage: str, shorthand: str = "", on: bool = False) -> Flag
 
 def text(name: str, default: str, usage: str, shorthand: str = "", choices: tuple[str, ...] = ()) -> Flag:
     return Flag(name, "string", default, usage, shorthand, choices=choices)
+
+
+def single(name: str, usage: str) -> Flag:
+    """Return a text flag that a user might repeat in order to name several things."""
+    flag = Flag(name, "string", "", usage)
+    flag.is_single = True
+    return flag
 
 
 def needed(name: str, usage: str, kind: str = "string", shorthand: str = "") -> Flag:

@@ -61,6 +61,8 @@ def asked_endpoints(call: Invocation, settings: Settings) -> list[str]:
     Go's etcdctl neither strips spaces from endpoints nor honours `--discovery-srv` here, so it reaches no
     member. We do both.
     """
+    if not settings.endpoints:
+        raise Exit(ERROR, "etcdclient: no available endpoints")
     if not call.on("cluster"):
         return settings.endpoints
     try:

@@ -12,6 +12,8 @@ _WORD = re.compile(r"""\"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?""", re.ASCI
 
 def split(line: str) -> list[str]:
     """Return the words without their quotes. Double-quoted words may contain Go's escapes."""
+    if _WORD.sub("", line).strip():
+        raise Exit(INVALID_INPUT, f"a quote is not closed: {line}")
     return [_plain(word) for word in _WORD.findall(line)]
 
 

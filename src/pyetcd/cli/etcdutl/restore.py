@@ -97,6 +97,8 @@ def restore(call: Invocation) -> None:
     if call.flags["mark-compacted"].changed and call.on("mark-compacted") != (bump > 0):
         hint = "" if is_given else "; to keep the revision, add --bump-revision 0"
         raise Exit(BAD_ARGS, "--mark-compacted required if --revision-bump > 0" + hint)
+    if call.flags["data-dir"].changed and not call.text("data-dir"):
+        raise Exit(BAD_ARGS, "--data-dir is empty: name a directory, or leave it out for <name>.etcd")
     data_dir = call.text("data-dir") or call.text("name") + ".etcd"
     wanted = Wanted(
         call.args[0],

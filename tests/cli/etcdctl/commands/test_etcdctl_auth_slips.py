@@ -86,6 +86,7 @@ def test_enter_on_a_terminal_adds_a_user_who_has_no_password(run: Run, server: S
     code, said = run("user", "add", "ann", "--interactive=false", typed=b"\n", on_terminal=True)
     assert (code, "only with a certificate" in said) == (0, True)
     assert rpc_pb2.AuthUserAddRequest.FromString(server.asked[0][1]).options.no_password
+    assert run("user", "add", "ann", "--interactive=false", typed=b"\x04", on_terminal=True)[0] == 128
 
 
 @pytest.mark.parametrize(

@@ -138,6 +138,14 @@ def test_nothing_is_removed_without_prune(client: Client) -> None:
     assert run(client, AFTER + "limits: []", prune=False) == []
 
 
+def test_a_run_fails_while_a_removal_lacks_prune(client: Client, server: Etcd) -> None:
+    run(client, "roles: {a: [{access: readwrite, prefix: a/}]}")
+    text = b"roles: {a: [{access: read, prefix: a/}], b: []}"
+    ran = Etcdctl(server.client_url, PATIENT)("apply", "-", stdin=text)
+    assert (ran.code, client.auth.roles()) == (1, ["a", "b"])
+    assert b"with --prune, or add it to the file" in ran.err
+
+
 def test_prune_leaves_a_section_that_the_file_lacks(client: Client) -> None:
     run(client, BEFORE + "limits: [{prefix: a/, live-bytes: 1MB}]")
     assert run(client, "limits:") == ["remove the limit live-bytes of a/"]
@@ -293,9 +301,7 @@ def test_of_two_runs_at_once_one_finishes(client: Client, server: Etcd, tmp_path
     (tmp_path / "teams.yaml").write_text(AFTER + "...\n")
     ctl = Etcdctl(server.client_url, PATIENT)
     runs: list[subprocess.Popen[bytes]] = [ctl.open("apply", str(tmp_path / "teams.yaml")) for _ in range(2)]
-    for each in runs:
-        each.communicate(timeout=60)
-    assert 0 in [each.returncode for each in runs]
+    assert any(b"\nMade " in out for out, _ in [each.communicate(timeout=60) for each in runs])
     assert run(client, AFTER, prune=False) == []
 
 

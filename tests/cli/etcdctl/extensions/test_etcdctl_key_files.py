@@ -198,3 +198,11 @@ def test_kubernetes_objects_are_imported_on_request(ctl: Etcdctl, client: pyetcd
     assert b"--allow-kubernetes" in ctl("import", stdin=exported.out).err
     assert ctl("import", "--allow-kubernetes", stdin=exported.out).code == 0
     assert client.get("/registry/pods/x").value == b"k8s\0"
+
+
+def test_an_export_takes_no_second_prefix_for_a_file(
+    ctl: Etcdctl, client: pyetcd.Client, tmp_path: Path
+) -> None:
+    client.put("app/k", "v")
+    ran = ctl("export", "app/", "--strip-prefix", f"{tmp_path}/app/")
+    assert (ran.code, (tmp_path / "app").exists()) == (1, False)

@@ -82,7 +82,7 @@ def _key_range(call: Invocation) -> tuple[bytes, bytes]:
         return key or b"\0", b"\0"
     if call.on("prefix"):
         return key, prefix_end(key)
-    return key, raw(call.args[1]) if len(call.args) > 1 else b""
+    return key, raw(call.range_end(call.args[1])) if len(call.args) > 1 else b""
 
 
 def _sorting(call: Invocation) -> tuple[int, int]:

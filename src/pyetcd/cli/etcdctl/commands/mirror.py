@@ -35,6 +35,10 @@ TELL_SECONDS = 30.0
 NAMED_LOCKS_MAX = 10_000
 NOTHING = b"\0"  # the smallest key, or an open range end
 BOTH = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
+ONTO_ITSELF = (
+    "the destination is the source, so the mirror would copy its own writes forever:"
+    " name the source with --endpoints, or give a --dest-prefix outside --prefix"
+)
 
 
 def make_mirror(call: Invocation) -> None:
@@ -43,6 +47,8 @@ def make_mirror(call: Invocation) -> None:
     if call.on("no-dest-prefix") and call.text("dest-prefix"):
         raise Exit(BAD_ARGS, BOTH)
     mirror = Mirror(session.client, destination, call)
+    if mirror.writes_under_its_prefix and _address(call.args[0]) in map(_address, session.settings.endpoints):
+        raise Exit(BAD_ARGS, ONTO_ITSELF)
     done = Event()
     teller = Thread(target=_tell, args=(mirror, done), daemon=True)
     teller.start()
@@ -64,6 +70,11 @@ def _destination(call: Invocation) -> Settings:
     plain = call.on("dest-insecure-transport")
     tls = tls_of(call.text("dest-cert"), call.text("dest-key"), call.text("dest-cacert"), plain=plain)
     return Settings.of_another(call, call.args[0], tls, user, password)
+
+
+def _address(endpoint: str) -> str:
+    """Return an endpoint's host and port. Cluster IDs would not do, since two clusters may have the same."""
+    return endpoint.rpartition("://")[2].rstrip("/").replace("localhost:", "127.0.0.1:")
 
 
 def _tell(mirror: Mirror, done: Event) -> None:
@@ -101,6 +112,10 @@ class Mirror:
         self._replaced_by = (
             b"" if call.on("no-dest-prefix") else raw(call.text("dest-prefix")) or self._prefix
         )
+
+    @property
+    def writes_under_its_prefix(self) -> bool:
+        return self._replaced_by.startswith(self._prefix)
 
     def run(self) -> None:
         """Mirror until the watch ends. Raise CallError if a call fails or the history is compacted."""

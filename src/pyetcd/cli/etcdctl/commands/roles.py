@@ -81,7 +81,7 @@ def _span(call: Invocation, words: list[str]) -> tuple[bytes, bytes]:
             raise Exit(BAD_ARGS, f"unexpected endkey argument with {flag} flag")
         if words[1] and not key:
             raise Exit(BAD_ARGS, "the key before endkey is empty: name the first key of the range")
-        return key or SMALLEST_KEY, raw(words[1])
+        return key or SMALLEST_KEY, raw(call.range_end(words[1]))
     if prefix and from_key:
         raise Exit(BAD_ARGS, "--from-key and --prefix flags are mutually exclusive")
     if prefix and key:

@@ -28,6 +28,7 @@ from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.settings import Settings
+from pyetcd.cli.etcdctl.targets import is_stream
 from pyetcd.cli.exits import BAD_ARGS, INTERRUPTED, Exit
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
@@ -49,6 +50,8 @@ def save(call: Invocation) -> None:
         raise Exit(
             BAD_ARGS, "standard output is a terminal: redirect it, or name a file (./- for one called -)"
         )
+    if path != "-" and is_stream(path):
+        raise Exit(BAD_ARGS, f"{path} is no regular file, and would be replaced by one: name - and redirect")
     if len(settings.endpoints) != 1:
         named = " ".join(settings.endpoints)
         raise Exit(INTERRUPTED, f"snapshot must be requested to one selected node, not multiple [{named}]")

@@ -97,11 +97,18 @@ def _new_user(call: Invocation) -> tuple[str, str]:
         raise Exit(BAD_ARGS, "empty user name is not allowed")
     if not colon:
         password = _password_of(call, user)
-        if not password and not call.on("interactive") and sys.stdin.isatty():
+        if not password and not call.on("interactive") and _has_pressed_enter():
             # etcd's own tests add a user by pressing Enter here. Nobody may log in with an empty password.
             print(f"Warning: without a password, {user} logs in only with a certificate.", file=sys.stderr)
             return user, ""
     return name, _checked(password)
+
+
+def _has_pressed_enter() -> bool:
+    """Return whether a terminal has given a line, which it has not after Ctrl-D."""
+    from pyetcd.cli.etcdctl.stdin import STDIN
+
+    return STDIN.is_terminal and STDIN.number > 0
 
 
 def _password_of(call: Invocation, user: str) -> str:

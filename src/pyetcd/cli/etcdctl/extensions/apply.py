@@ -28,6 +28,7 @@ from pyetcd.explore.observing.observer import Observer
 from pyetcd.proto import limits
 
 CHECK = "check the result"
+UNPRUNED = "the cluster has more than the file: remove what is listed with --prune, or add it to the file"
 
 
 def apply(call: Invocation) -> None:
@@ -57,6 +58,8 @@ def apply(call: Invocation) -> None:
         else:
             _carry_out(client, teams, planned, prune)
             emit(f"Made {_changes(count)}.\n" if count else "Nothing to change.\n")
+            if planned.kept:
+                raise Exit(ERROR, UNPRUNED)
 
 
 def _settings(call: Invocation, *more_formats: str) -> Settings:

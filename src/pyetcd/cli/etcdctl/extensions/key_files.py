@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from collections.abc import Callable, Generator, Mapping
 from contextlib import closing, redirect_stdout
@@ -23,6 +22,7 @@ from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, emit_bytes, flush
 from pyetcd.cli.etcdctl.session import raw
 from pyetcd.cli.etcdctl.settings import Settings
+from pyetcd.cli.etcdctl.targets import is_stream
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INVALID_INPUT, Exit
 from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.client.blocking.client import Client
@@ -35,7 +35,6 @@ from pyetcd.explore.files.importing import IMPORT_BYTES_MAX, check_format, forma
 from pyetcd.explore.files.remarks import KEEP_ADVICE, STRIP_ADVICE
 from pyetcd.explore.files.spool import Spool
 
-_DESCRIPTOR = re.compile(r"/dev/(stdout|stderr)|/(dev|proc/\w+)/fd/\d+")
 _CHUNK_BYTES = 1 << 20
 _FLAGS = {KEEP_ADVICE: ", with --skip-leased=false", STRIP_ADVICE: " with --strip-prefix"}
 
@@ -95,10 +94,10 @@ def _copy(export: Work[bytes], write: Callable[[bytes], object]) -> None:
 
 def _save(export: Work[bytes], path: str) -> None:
     """Write an export to a path. A failure leaves a file unchanged."""
-    is_special = os.path.exists(path) and not os.path.isfile(path)
+    if path.endswith("/") or os.path.isdir(path):  # it may be a second prefix
+        raise Exit(ERROR, f"write {path}: is a directory")
     try:
-        # Never replace a pipe, a device, or a file to which the shell has redirected a descriptor.
-        if is_special or _DESCRIPTOR.fullmatch(path):
+        if is_stream(path):
             with open(path, "ab") as stream:
                 _copy(export, stream.write)
         else:

@@ -61,6 +61,8 @@ _PASSING = {
 def replace(call: Invocation) -> None:
     if not call.args[0]:
         raise Exit(BAD_ARGS, "the member's name must not be empty")
+    if call.flags["old-id"].changed and not call.text("old-id"):
+        raise Exit(BAD_ARGS, "--old-id must not be empty")
     if call.text("write-out") != "simple":
         raise Exit(BAD_FEATURE, f"{call.text('write-out')} not supported as output format")
     if call.text("wal-dir") and not call.text("data-dir"):

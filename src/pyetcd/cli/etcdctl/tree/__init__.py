@@ -24,7 +24,7 @@ from pyetcd.cli.etcdctl.tree.recipes import (
     snapshot_command,
 )
 from pyetcd.cli.exits import ERROR, Exit
-from pyetcd.cli.flag import Flag, number, span, switch, text
+from pyetcd.cli.flag import Flag, number, single, span, switch, text
 from pyetcd.net.passwords import password_refusal
 
 GROUPS = (
@@ -339,7 +339,7 @@ def archive_command() -> Command:
                 "since", "", "begin at this time, as '2h' or a date (default: a day before the archive's end)"
             ),
             switch("deletions", "list only the revisions that delete keys"),
-            text("by-user", "", "list only this user's changes"),
+            single("by-user", "list only this user's changes"),
             text("from", "", "the archive's location (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
             text("timeline", "", "read this timeline, not the cluster's own"),
@@ -481,7 +481,7 @@ def member_command() -> Command:
                 "Add a member",
                 later("commands.members", "add"),
                 takes=Arguments(1, 1, "member name not provided", surplus=_surplus_of_member_add),
-                flags=[text("peer-urls", "", "the new member's peer URLs, separated by commas"), learner],
+                flags=[single("peer-urls", "the new member's peer URLs, separated by commas"), learner],
             ),
             Command(
                 "remove <memberID>", "Remove a member", later("commands.members", "remove"), takes=member_id
@@ -491,7 +491,7 @@ def member_command() -> Command:
                 "Change a member's peer URLs",
                 later("commands.members", "update"),
                 takes=member_id,
-                flags=[text("peer-urls", "", "the member's new peer URLs, separated by commas")],
+                flags=[single("peer-urls", "the member's new peer URLs, separated by commas")],
             ),
             Command(
                 "list",

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pyetcd.cli.arguments import Arguments, at_least, at_most
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later
-from pyetcd.cli.flag import Flag, number, switch, text
+from pyetcd.cli.flag import Flag, number, single, switch, text
 
 
 def keys_command() -> Command:
@@ -68,7 +68,7 @@ $ undo 1201 --dry-run --diff
         group="kv",
         whole_name=True,
         flags=[
-            text("prefix", "", "undo only the changes of the keys with this prefix"),
+            single("prefix", "undo only the changes of the keys with this prefix"),
             *_plan_flags(),
             text("from", "", "archive for authors and compacted revisions (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
@@ -109,7 +109,7 @@ $ revert /app/ --to-revision 1200 --dry-run --diff
         flags=[
             number("to-revision", "the revision to go back to"),
             text("to-time", "", "the time to go back to, as '1h' or '14:05 UTC'; this needs an archive"),
-            text("by-user", "", "undo only this user's changes; this needs an archive"),
+            single("by-user", "undo only this user's changes; this needs an archive"),
             switch("one-key", "revert only the key of this name, and not those that start with it"),
             *_plan_flags(),
             text("from", "", "archive for a time or a compacted revision (default: the members' --archive)"),

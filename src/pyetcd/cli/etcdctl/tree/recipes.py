@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.cli.arguments import Arguments, at_least, exactly
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later, parent
-from pyetcd.cli.flag import Flag, number, switch, text, unsigned
+from pyetcd.cli.flag import Flag, number, single, switch, text, unsigned
 
 LOADS = ("small", "medium", "large", "xLarge")
 
@@ -69,7 +69,7 @@ def make_mirror_command() -> Command:
         takes=exactly(1, "make-mirror takes one destination argument"),
         group="utility",
         flags=[
-            text("prefix", "", "mirror only the keys that begin with this"),
+            single("prefix", "mirror only the keys that begin with this"),
             number("rev", "mirror the changes from this revision on, without the keys as they are now"),
             unsigned("max-txn-ops", 128, "most changes in one transaction at the destination"),
             text("dest-prefix", "", "what --prefix becomes at the destination"),
