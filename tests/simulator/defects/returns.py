@@ -9,6 +9,16 @@ ONCE_THERE = (
         schedule="a_member_returns_from_the_leaders_disk_near_the_quota",
     ),
     defect(
+        "a slow reader holds up the compaction for which a follower's entries wait",
+        ("member/applying/room.py", "is_compaction_awaited = True", "is_compaction_awaited = False"),
+        schedule="a_slow_watcher_does_not_stall_a_follower",
+    ),
+    defect(
+        "a large entry waits for a compaction although most pages are free",
+        ("member/applying/room.py", "return is_mostly_free and", "return False and"),
+        schedule="a_large_entry_takes_free_pages_during_a_compaction",
+    ),
+    defect(
         "a returning member takes entries faster than it applies them",
         ("member/replication/consensus.py", "return self._has_backlog", "return False"),
         schedule="a_member_returns_from_the_leaders_disk_near_the_quota",

@@ -12,15 +12,20 @@ from typing import NamedTuple
 
 from pyetcd.config.features import FeatureGates
 from pyetcd.proto.rpc_pb2 import (
+    CompactionRequest,
+    CompactionResponse,
     HashRequest,
     HashResponse,
     MoveLeaderRequest,
     MoveLeaderResponse,
+    RangeRequest,
     SnapshotRequest,
     SnapshotResponse,
+    WatchRequest,
 )
 from tests.simulator.checks.harm import Harm, scaled_limits
-from tests.simulator.schedules.stage import LIMITS, Schedule, Stage, failure_of
+from tests.simulator.schedules.flow_control import SMALL_BUDGET, VALUE, WATCH, filled, unread
+from tests.simulator.schedules.stage import KV, LIMITS, Schedule, Stage, failure_of
 from tests.simulator.world import limits
 from tests.simulator.world.client import CallFailed, Stream
 from tests.simulator.world.cluster import CLIENTS
@@ -39,6 +44,7 @@ SETTINGS = {
 SLOW_COMPACTIONS = {"compaction_sleep_interval_seconds": 0.1}  # they take their time, as in a large database
 BY_SNAPSHOT = {"snapshot_catchup_entries": 5}
 UNCHECKED = {"features": FeatureGates({"InitialCorruptCheck": False})}  # so that only a snapshot reads a page
+ROOMY = {**SMALL_BUDGET, "quota_backend_bytes": 48 << 20}  # 200 of `VALUE` fill less than half
 SHORT_LOG = limits.tiny("member.replication.retention.COMPACT_EVERY_ENTRIES")
 
 
@@ -184,6 +190,58 @@ async def snapshots_pass_slow_links_near_the_quota(stage: Stage) -> None:
     await come_back(Absence(live_share=0.78, missed_share=0.15, link_factor=2.0, has_backup=True), stage)
 
 
+async def _read_slowly(stream: Stream) -> None:
+    while not stream.call.is_over:
+        await asyncio.sleep(6.0)
+        stream.call.resume()
+        stream.call.pause()
+
+
+async def _outwrites_a_slow_reader(stage: Stage, path: str, request: RangeRequest | WatchRequest) -> None:
+    """A follower's client holds up a compaction, and the writes since then take half of the room."""
+    leader, keys = await filled(stage, 200)
+    follower = stage.others(leader)[0]
+    await stage.revision(follower)
+    reading = asyncio.create_task(_read_slowly(unread(stage, follower, path, request)))
+    await asyncio.sleep(1.0)
+    await stage.compact(leader, await stage.put(leader, b"compaction"))
+    for key in keys[:160]:
+        await stage.put(leader, key, VALUE)
+    began = stage.world.now
+    assert follower.member.store.revision < leader.member.store.revision - 1, "no entry waits"
+    await stage.revision(follower)
+    assert stage.world.now - began < 3.0
+    assert not leader.member.alarms.seen
+    reading.cancel()
+
+
+async def a_slow_list_does_not_stall_a_follower(stage: Stage) -> None:
+    await _outwrites_a_slow_reader(stage, KV + "Range", RangeRequest(key=b"k", range_end=b"l"))
+
+
+async def a_slow_watcher_does_not_stall_a_follower(stage: Stage) -> None:
+    request = WatchRequest(create_request={"key": b"k", "range_end": b"l", "start_revision": 1})
+    await _outwrites_a_slow_reader(stage, WATCH, request)
+
+
+async def a_large_entry_takes_free_pages_during_a_compaction(stage: Stage) -> None:
+    """The file has nearly reached the quota, but most of it is free."""
+    leader, keys = await filled(stage, 70)
+    follower = stage.others(leader)[0]
+    for key in keys:
+        await stage.delete(leader, key)
+    await stage.compact(leader, await stage.put(leader, b"compaction"))
+    await asyncio.sleep(20.0)
+    await stage.put_many(leader, range(120))
+    request = CompactionRequest(revision=await stage.put(leader, b"compaction"))
+    await stage.ask(leader, KV + "Compact", request, CompactionResponse)
+    backend = follower.member.backend
+    await stage.put(leader, b"large", bytes((QUOTA_BYTES - backend.size_bytes) // 2))
+    await stage.revision(follower)
+    assert not follower.member.store._compactor.is_idle
+    assert not leader.member.alarms.seen
+
+
 async def _damage(stage: Stage, machine: Machine, value: bytes) -> None:
     """Change a value in a member's database, once it is there."""
     path = Path(machine.data_dir, "member/snap/db")
@@ -243,6 +301,12 @@ SCHEDULES = (
     Schedule(a_member_returns_from_the_leaders_disk_near_the_quota, settings=SETTINGS | SLOW_COMPACTIONS),
     Schedule(a_member_with_a_slow_disk_returns_within_its_memory, settings=SETTINGS),
     Schedule(snapshots_pass_slow_links_near_the_quota, settings=SETTINGS | BY_SNAPSHOT),
+    Schedule(a_slow_list_does_not_stall_a_follower, settings=ROOMY),
+    Schedule(a_slow_watcher_does_not_stall_a_follower, settings=ROOMY),
+    Schedule(
+        a_large_entry_takes_free_pages_during_a_compaction,
+        settings=SETTINGS | SLOW_COMPACTIONS | {"max_request_bytes": 1 << 20},
+    ),
     Schedule(a_leader_with_a_damaged_page_hands_over, settings=BY_SNAPSHOT | UNCHECKED),
     Schedule(a_damaged_leader_without_a_successor_leads_on, settings=BY_SNAPSHOT | UNCHECKED),
 )

@@ -6,7 +6,10 @@ and to finish each compaction before they needed its pages. So the next entry wa
 * while the write buffer is overfull;
 * while compactions are under way, and the writes since the first of them could take more than half of the
   room that was then left below the quota. That holds for the pages in use, and for the file, which also grows
-  if its free pages are too scattered.
+  if its free pages are too scattered. A file that is mostly free needs only one run that is long enough.
+
+A compaction may in turn wait for slow clients. So while an entry waits for one, `Store.is_compaction_awaited`
+cuts their time short (`server/api/services/slow_readers.py`).
 
 An entry never waits at the leader that has proposed it, where the gates of writes have bounded it. So a
 database that is really full raises its alarm as promptly as in etcd.
@@ -81,14 +84,24 @@ class Room:
             self._used_bytes_max = (used_bytes + backend.uncommitted_bytes + self._quota_bytes) // 2
             self._size_bytes_max = (backend.size_bytes + self._quota_bytes) // 2
             self._await_compactions()
-        room_bytes = min(self._used_bytes_max - used_bytes, self._size_bytes_max - backend.size_bytes)
-        if PAGE_FACTOR * (backend.uncommitted_bytes + entry_bytes) <= room_bytes:
+        wanted_bytes = PAGE_FACTOR * (backend.uncommitted_bytes + entry_bytes)
+        if used_bytes + wanted_bytes <= self._used_bytes_max and self._file_takes(wanted_bytes):
             return False
+        if not backend.uncommitted_bytes:  # else their commit may end the wait
+            self._store.is_compaction_awaited = True
         if self._logged_revision != self._store.compact_revision:
             self._logged_revision = self._store.compact_revision
             fields = {"compact-revision": self._logged_revision, "current-db-size-bytes": backend.size_bytes}
             _log.info("applying waits for a compaction, because the database is near its quota", fields)
         return True
+
+    def _file_takes(self, wanted_bytes: int) -> bool:
+        backend = self._backend
+        if backend.size_bytes + wanted_bytes <= self._size_bytes_max:
+            return True
+        database = backend.database
+        is_mostly_free = 2 * backend.size_in_use_bytes < backend.size_bytes
+        return is_mostly_free and database.free.has_run(wanted_bytes // database.pages.page_size + 1)
 
     def _await_compactions(self) -> None:
         self._after_compaction(partial(self._compacted, self._store.compact_revision))
@@ -96,6 +109,7 @@ class Room:
     def _compacted(self, revision: int) -> None:
         """Note that the compactions up to `revision` have freed their pages."""
         self._freed_revision = revision
+        self._store.is_compaction_awaited = False
         if revision == self._store.compact_revision:
             self._is_compacting = False
         else:

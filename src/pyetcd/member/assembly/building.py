@@ -602,12 +602,12 @@ class Parts:
         has_backlog: Callable[[], bool],
         on_named: Callable[[str, str], None] | None,
         on_tick: Callable[[], None],
-        is_compaction_overdue: Callable[[], bool],
+        pin_seconds: Callable[[], float],
     ) -> None:
         """Set the hooks by which the parts call `server/api/server.py`. `on_named` is the audit log's."""
         self.store.watch(watches.on_change, watches.on_bulk, watches.restored)
         self.responses.wire = wire
-        self.jobs.is_compaction_overdue = is_compaction_overdue
+        self.jobs.pin_seconds = pin_seconds
         self.turn.watches = watches
         self.turn.answers = answers
         self.pause_guard.has_backlog = has_backlog

@@ -16,6 +16,7 @@ slice per turn of the loop, so requests are still served however many jobs there
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Generator
 from concurrent.futures import Future
@@ -37,8 +38,7 @@ type Job[Result] = Generator[None, None, Result]
 MAX_RUNNING = 8  # parked jobs of one sender that go on in one turn
 TURN_SECONDS = 0.003
 POLL_SECONDS = 0.005  # between two looks at connections without room
-PARKED_SECONDS = 30.0  # for which even an overdue compaction waits, as for a list that is being read
-LOOK_SECONDS = 1.0  # between two looks for such a compaction
+LOOK_SECONDS = 1.0  # between two looks for an overdue compaction
 
 _OWN = -1  # the sender of the member's own jobs
 
@@ -75,8 +75,8 @@ class Jobs:
     """A member's job runner.
 
     `awaited` returns the page read that the last slice waits for, if any. `kept` returns a running total,
-    whose change during a slice is what that job has set aside for its response. `is_compaction_overdue`
-    returns whether a compaction that the database needs now waits for a pin.
+    whose change during a slice is what that job has set aside for its response. `pin_seconds`
+    returns for how long a pin may hold up a compaction.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class Jobs:
     ) -> None:
         self.awaited: Callable[[], Future[None] | None] = lambda: None
         self.kept: Callable[[], int] = int
-        self.is_compaction_overdue: Callable[[], bool] = bool
+        self.pin_seconds: Callable[[], float] = lambda: math.inf
         self.budget = budget or ResponseBudget(loop, DEFAULT_MEMORY_BUDGET_BYTES)
         self._loop = loop
         self._waits = waits or Reasons()
@@ -285,9 +285,10 @@ class Jobs:
         if now < self._looked_at + LOOK_SECONDS:
             return
         self._looked_at = now
-        if self.is_compaction_overdue():
+        pin_seconds = self.pin_seconds()
+        if pin_seconds < math.inf:
             calls = [each for line in self._parked.values() for each in line if each.call is not None]
-            late = [each for each in calls if now >= (each.parked_at or 0.0) + PARKED_SECONDS]
+            late = [each for each in calls if now >= (each.parked_at or 0.0) + pin_seconds]
             self._fail(late, errors.TIMEOUT())
 
     def _unpark(self, running: _Running) -> None:

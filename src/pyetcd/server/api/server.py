@@ -176,7 +176,7 @@ class ClientServer:
             lambda: self._dispatcher.has_more,
             named,
             self._tick,
-            SlowReaders(member, outbox).is_compaction_overdue,
+            SlowReaders(member, outbox).pin_seconds,
         )
 
     def _services(self, unix: Callable[[], float], hashing: Executor) -> list[object]:

@@ -79,6 +79,7 @@ class Store:
         self._compaction = compaction
         self._on_replaced: Callable[[], None] = lambda: None
         self._ranges_run = 0
+        self.is_compaction_awaited = False  # by the next entry; `member/applying/room.py` sets it
         self._begin(restored)
 
     def _begin(self, restored: Restored | None) -> None:

@@ -27,7 +27,6 @@ from pyetcd.store.mvcc.left_out import LeftOut
 from pyetcd.store.storage.bolt import DatabaseError
 
 POLL_SECONDS = 0.25  # between two looks for a compaction
-URGENT_LOOKS = 120  # for which even a nearly full database waits
 CALL_BYTES: Final = 4 << 10  # the fixed cost of a call
 NOT_READ: Final = "etcdserver: the stream was ended because its client stopped reading"
 
@@ -141,7 +140,7 @@ class ReplyInPieces:
         if self._sends_ahead():
             self._resume(queues=False)
         elif is_delaying:
-            may_wait = delays < URGENT_LOOKS or readers.has_space()
+            may_wait = delays * POLL_SECONDS < readers.pin_seconds()
             if not may_wait or not readers.is_read(self._call):
                 self._fail(errors.COMPACTED())
         elif self._crowds_others() and not readers.is_read(self._call):

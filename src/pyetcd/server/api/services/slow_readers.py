@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 from pyetcd._native import Meta
@@ -10,6 +11,8 @@ from pyetcd.server.port.dispatch import Outbox
 
 PATIENCE_SECONDS = 10.0  # since its last progress; gRPC clients report that in steps of up to 4 MiB
 QUOTA_SHARE: Final = 0.75  # a fuller database needs its compaction now
+FULL_PIN_SECONDS = 30.0  # for which a compaction still waits for a read, in such a database
+AWAITED_PIN_SECONDS = 1.0  # the same while applying waits for that compaction, and all clients with it
 
 
 class SlowReaders:
@@ -33,9 +36,14 @@ class SlowReaders:
 
     def has_space(self) -> bool:
         """Whether the database can afford to keep history for longer."""
+        if self._member.store.is_compaction_awaited:
+            return False
         quota = self._member.quota.limit_bytes
         return quota is None or self._member.backend.size_in_use_bytes < QUOTA_SHARE * quota
 
-    def is_compaction_overdue(self) -> bool:
-        """Whether a read holds up a compaction for which the database cannot afford to wait."""
-        return not self.has_space() and self._member.store.is_compaction_held
+    def pin_seconds(self) -> float:
+        """Return for how long a read may hold up a compaction. There is no bound while none does."""
+        store = self._member.store
+        if self.has_space() or not store.is_compaction_held:
+            return math.inf
+        return AWAITED_PIN_SECONDS if store.is_compaction_awaited else FULL_PIN_SECONDS

@@ -70,6 +70,10 @@ class FreePages:
                 marks[start : start + pages] = b"\x01" * pages
         return marks
 
+    def has_run(self, pages: int) -> bool:
+        """Whether so many free pages lie side by side."""
+        return self.count >= pages and self.marks.find(b"\x01" * pages, self._hint) >= 0
+
     def allocate(self, pages: int, txid: int) -> int:
         """Allocate a run of `pages` free pages. Return its first page, or 0 if the file must grow."""
         if self.count < pages or (self._no_run and pages >= self._no_run):
