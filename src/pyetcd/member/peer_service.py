@@ -150,10 +150,12 @@ class PeerService:
     async def release_lock_key(self, place: Release) -> None:
         await release_here(self._member, place)
 
-    async def hash_kv(self, revision: int) -> PeerHash:
+    async def hash_kv(self, revision: int, as_etcd: bool = False) -> PeerHash:
         member = self._member
         member.check_shares_hashes()
-        found = await member.upkeep.hash_kv(revision)
+        found = member.store.hashes.at_zero if as_etcd and not revision else None
+        if found is None:
+            found = await member.upkeep.hash_kv(revision)
         return PeerHash(member.id, member.store.revision, found.hash, found.compact_revision, found.revision)
 
     async def downgrade_enabled(self) -> bool:

@@ -445,3 +445,9 @@ def test_go_members_never_hash_at_the_same_time(are_go: bool, seconds: int) -> N
         return clock() - began
 
     assert round(run(work())) == seconds
+
+
+def test_the_hash_of_a_compaction_at_revision_zero_is_not_what_a_member_holds() -> None:
+    """Two Go members that repeat it would outvote this one during an alarm."""
+    repeated = PeerHash(0, REVISION, 5, -1, 0)
+    assert list(run(Compared(repeated, repeated).corruption.holdings_of({1, 2, 3}))) == [1]

@@ -141,7 +141,7 @@ class FakeMember:
         self._fail()
         return self.life
 
-    async def hash_kv(self, revision: int) -> PeerHash:
+    async def hash_kv(self, revision: int, as_etcd: bool) -> PeerHash:
         self._fail()
         return self.hash
 

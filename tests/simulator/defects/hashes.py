@@ -20,8 +20,13 @@ ONCE_THERE = (
     ),
     defect(
         "the hash of a compaction at revision 0 passes for the latest",
-        ("store/mvcc/hash.py", "if result.revision:", "if True:"),
+        ("store/mvcc/hash.py", "in self._kept if kept.revision]", "in self._kept]"),
         schedule="a_compaction_at_revision_zero_causes_no_alarm",
+    ),
+    defect(
+        "a Go leader blames a follower that does not repeat the hash of a compaction at revision 0",
+        ("member/peer_service.py", "if as_etcd and not revision else None", "if False else None"),
+        schedule="a_go_leader_gets_the_hash_of_a_compaction_at_revision_zero",
     ),
     defect(
         "a snapshot that has changed on its way is installed",

@@ -13,6 +13,8 @@ from pyetcd.member.health.lost_files import RESTORE_SECONDS, FilesLost
 from pyetcd.member.integrity import corruption
 from pyetcd.member.integrity.corruption import Inconsistent
 from pyetcd.member.peer import snapshot_in, snapshot_out
+from pyetcd.member.peer.answers import PeerHash
+from pyetcd.net.urls import parse_url
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseGrantResponse, PutRequest
 from pyetcd.store.cluster.datadir import DataDir, Forgotten, OtherIncarnation
 from pyetcd.store.cluster.identity import read_identity
@@ -242,6 +244,26 @@ async def a_compaction_at_revision_zero_causes_no_alarm(stage: Stage) -> None:
     assert not leader.member.alarms.seen
 
 
+async def a_go_leader_gets_the_hash_of_a_compaction_at_revision_zero(stage: Stage) -> None:
+    """It takes that for its own latest hash, and blames a follower that names a higher compact revision."""
+    leader = await stage.leader()
+    follower = stage.others(leader)[0]
+    await stage.compact(leader, 0)
+    revision = await stage.put(leader, b"key")
+    await asyncio.sleep(1.0)
+    calls, request = leader.member.calls, (parse_url(follower.peer_url), leader.member.cluster_id, 0, 1.0)
+    answers: list[PeerHash] = []
+
+    async def ask() -> None:
+        answers.extend([await calls.hash_kv(*request), await calls.hash_kv_of_pyetcd(*request)])
+
+    leader.around.loop.call_soon(lambda: leader.member.background.spawn(ask()))
+    await stage.until(lambda: bool(answers), "the follower does not answer")
+    as_go, as_ours = answers
+    assert (as_go.hash_revision, as_go.compact_revision) == (0, -1)
+    assert (as_ours.hash_revision, as_ours.compact_revision) == (revision, 0)
+
+
 # A snapshot that changes on its way
 
 
@@ -443,6 +465,7 @@ SCHEDULES = (
     Schedule(a_running_member_is_compared_although_the_latest_revision_is_compacted, settings=OFTEN),
     Schedule(a_leader_compares_although_the_latest_revision_is_compacted, settings=ASKED),
     Schedule(a_compaction_at_revision_zero_causes_no_alarm, settings=ASKED),
+    Schedule(a_go_leader_gets_the_hash_of_a_compaction_at_revision_zero),
     Schedule(a_snapshot_that_has_changed_is_sent_again, settings=SHORT_LOG),
     Schedule(a_snapshot_without_a_checksum_is_compared_at_once, settings=SHORT_LOG),
     Schedule(an_empty_pair_gives_way_to_the_last_copy),

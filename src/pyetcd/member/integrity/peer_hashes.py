@@ -309,7 +309,7 @@ class HashPoll:
                 ask.cancel()
         found = {self._cluster.local_id: Holding(own.revision, own.compact_revision, own.hash)}
         for member, theirs, _ in answers:
-            if theirs is not None:
+            if theirs is not None and not _is_of_compaction_at_zero(theirs, own):
                 hash = theirs.hash if own.certain else own.hash
                 found[member.id] = Holding(revision or theirs.revision, theirs.compact_revision, hash)
         return found
@@ -408,6 +408,11 @@ class HashPoll:
             return await self._calls.hash_kv(url, cluster_id, revision, seconds)
         async with self._go_hashing:
             return await self._calls.hash_kv(url, cluster_id, revision, seconds)
+
+
+def _is_of_compaction_at_zero(theirs: PeerHash, own: KeyValueHash) -> bool:
+    """Go etcd and pyetcd 0.8.0 give that hash for their latest. It says nothing about their data."""
+    return not theirs.hash_revision and theirs.compact_revision < 0 <= own.compact_revision
 
 
 def text_of(error: Exception) -> str:

@@ -33,6 +33,7 @@ from pyetcd.member.peer.protocol import (
     FITNESS,
     HASH_KV,
     ID_NOT_FOUND,
+    LATEST,
     LEASE_BEHIND,
     LEASES,
     LEASES_INTERNAL,
@@ -139,8 +140,12 @@ class Serving(Protocol):
     async def release_lock_key(self, release: Release) -> None:
         """As leader, release an abandoned lock key. Raises EtcdError."""
 
-    async def hash_kv(self, revision: int) -> PeerHash:
-        """Hash the keys at `revision`, where 0 means the latest. Raises COMPACTED or FUTURE_REVISION."""
+    async def hash_kv(self, revision: int, as_etcd: bool) -> PeerHash:
+        """Hash the keys at `revision`, where 0 means the latest. Raises COMPACTED or FUTURE_REVISION.
+
+        With `as_etcd`, 0 means a compaction at that revision while its hash is kept. Go etcd and pyetcd 0.8.0
+        take that hash for their own latest one, and raise CORRUPT against a follower that gives another.
+        """
 
     async def downgrade_enabled(self) -> bool:
         """Return the downgrade state after a linearizable read. Raises EtcdError."""
@@ -389,7 +394,7 @@ class PeerHandlers:
             _log.warn("failed to unmarshal request", {"error": str(error)})
             return _error(400, "error unmarshalling request")
         try:
-            found = await self._serving.hash_kv(revision)
+            found = await self._serving.hash_kv(revision, _header(request, LATEST.lower()) is None)
         except EtcdError as error:
             text = error.message.removeprefix("etcdserver: ")
             _log.warn("failed to get hashKV", {"requested-revision": revision, "error": text})

@@ -57,6 +57,7 @@ from pyetcd.member.peer.protocol import (
     EMPTY,
     HASH_KV,
     INCARNATION,
+    LATEST,
     LEASES,
     LEASES_INTERNAL,
     MEMBERS,
@@ -276,7 +277,9 @@ class EtcdCalls:
         self, url: Url, path: str, cluster_id: int, revision: int, timeout_seconds: float
     ) -> PeerHash:
         body = json.dumps({"revision": revision} if revision else {}, separators=(",", ":")).encode()
-        headers = (_JSON, (CLUSTER_ID, f"{cluster_id:x}"))
+        headers = [_JSON, (CLUSTER_ID, f"{cluster_id:x}")]
+        if path == OWN_HASH_KV and not revision:
+            headers.append((LATEST, "1"))
         response = await self._ask(url, "GET", path, headers, body, timeout_seconds=timeout_seconds)
         if response.status == 404 and path == OWN_HASH_KV:
             raise NotPyetcd("not compared, because a Go member answers nothing while it hashes")

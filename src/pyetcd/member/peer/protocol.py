@@ -30,6 +30,7 @@ OUTVOTED: Final = b"outvoted"  # a body for COMPARE
 UNDECIDED: Final = b"undecided"  # a response to it
 INCARNATION: Final = "X-Pyetcd-Incarnation"
 EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
+LATEST: Final = "X-Pyetcd-Latest"  # revision 0 means the latest, even after a compaction at revision 0
 DATABASE_BYTES: Final = "X-Pyetcd-Database-Bytes"
 TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
 LOG_STALL: Final = "X-Pyetcd-Log-Stall-Seconds"

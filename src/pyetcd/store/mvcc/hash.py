@@ -136,24 +136,32 @@ def hash_kv(reader: Reader, compact_revision: int, revision: int) -> Job[KeyValu
 
 
 class Hashes:
-    """The HashKV results of the last compactions, oldest first. The corruption check compares them."""
+    """The HashKV results of the last compactions, oldest first. The corruption check compares them.
+
+    The hash of a compaction at revision 0 is shown only as `at_zero`, because 0 otherwise means the latest.
+    """
 
     def __init__(self) -> None:
         self._kept: list[KeyValueHash] = []
 
     def keep(self, result: KeyValueHash) -> None:
-        """Keep a hash, but not that of `compaction 0`: a request for revision 0 means the latest one."""
-        if result.revision:
-            self._kept = sorted([*self._kept, result], key=lambda kept: kept.revision)[-HASHES_KEPT:]
+        self._kept = sorted([*self._kept, result], key=lambda kept: kept.revision)[-HASHES_KEPT:]
+
+    @property
+    def at_zero(self) -> KeyValueHash | None:
+        return next((kept for kept in self._kept if not kept.revision), None)
+
+    def _shown(self) -> list[KeyValueHash]:
+        return [kept for kept in self._kept if kept.revision]
 
     def of(self, revision: int) -> KeyValueHash | None:
-        return next((kept for kept in self._kept if kept.revision == revision), None)
+        return next((kept for kept in self._shown() if kept.revision == revision), None)
 
     def __iter__(self) -> Iterator[KeyValueHash]:
-        return iter(self._kept)
+        return iter(self._shown())
 
     def __len__(self) -> int:
-        return len(self._kept)
+        return len(self._shown())
 
 
 class HashSource(Protocol):
