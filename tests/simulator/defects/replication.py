@@ -9,6 +9,11 @@ ONCE_THERE = (
         schedule="removal_through_a_member_that_lags",
     ),
     defect(
+        "a leader appends a forwarded removal that another change has overtaken",
+        ("member/client_requests/writes.py", "self.check_change(message)", "pass"),
+        schedule="removal_that_an_addition_overtakes",
+    ),
+    defect(
         "every grant waits behind a held revocation",
         ("member/replication/proposals.py", " or _lease_id(data) not in self._held_leases", ""),
         schedule="no_grant_waits_behind_a_held_revocation_of_another_id",

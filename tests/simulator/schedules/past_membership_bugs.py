@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from pathlib import Path
+from unittest import mock
 
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
@@ -13,6 +15,7 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveRequest,
     MemberRemoveResponse,
 )
+from pyetcd.raft import ProposalDropped
 from tests.simulator.schedules.stage import MEMBERS, Schedule, Stage, failure_of
 from tests.simulator.world.client import CallFailed
 from tests.simulator.world.machine import Machine
@@ -139,7 +142,27 @@ async def removal_through_a_member_that_lags(stage: Stage) -> None:
     await stage.put(leader, b"key")
 
 
+async def removal_that_an_addition_overtakes(stage: Stage) -> None:
+    """The follower has judged it by the current list, but the leader adds a voter before it arrives."""
+    leader = await stage.leader()
+    [follower] = stage.others(leader)
+    await asyncio.sleep(6.0)
+    writes, on_its_way = leader.member.writes, []
+    with mock.patch.object(leader.member.peers, "_forward", on_its_way.append):
+        request = MemberRemoveRequest(ID=follower.member.id)
+        removal = asyncio.create_task(
+            failure_of(stage.ask(follower, MEMBERS + "Remove", request, MemberRemoveResponse))
+        )
+        await stage.until(lambda: bool(on_its_way), "the removal is not forwarded")
+    await added(stage, leader, stage.cluster.pool[2], is_learner=False)
+    with suppress(ProposalDropped):
+        writes.forward(on_its_way[0])
+    assert "request timed out" in await removal
+    await stage.put(leader, b"key")
+
+
 SCHEDULES = (
+    Schedule(removal_that_an_addition_overtakes, size=2),
     Schedule(removal_through_a_member_that_lags, size=2),
     Schedule(
         snapshot_over_waiting_changes,

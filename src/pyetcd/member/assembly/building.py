@@ -581,6 +581,7 @@ class Parts:
         self.backend.size_max = self._size_max
         self.jobs.kept = lambda: self.store.kept_bytes
         self.quota.on_exceeded = self.writes.raise_no_space
+        self.writes.check_change = self.reconfiguration.check_forwarded
         self._waiters.on_failed = self.writes.proposal_failed
         self._applier.resume = self.consensus.resume
         self._applier.takes_outdated = self.outdated_writes.takes

@@ -137,6 +137,7 @@ class Writes:
         self._cluster = state.cluster
         self._identity = identity
         self._rights = rights
+        self.check_change: Callable[[Message], None] = lambda message: None  # may raise ProposalDropped
         self._waiting_change: Message | None = None  # a follower's, whose sender cannot be judged yet
         self._quota = quota
         self._limits = limits
@@ -346,6 +347,8 @@ class Writes:
                 raise ProposalDropped from None
         try:
             if not message.context or self._admits_change(message):
+                if any(entry.type for entry in message.entries):
+                    self.check_change(message)
                 self._consensus.forward(message)
         except ProposalDropped:
             self._reasons.refusals.note("a follower's proposal was dropped", None)

@@ -10,6 +10,9 @@ The member list here may lag behind the cluster's. So an addition or removal tha
 linearizable read, and is checked again if the list has changed by then. A refusal needs no read, so that a
 cluster without a quorum gives etcd's errors at once.
 
+Another change can still overtake a follower's on its way. So the leader drops a forwarded change that would
+leave it without a connected quorum. Its client times out, as when raft drops one of two overlapping changes.
+
 Only the leader knows a learner's progress, so other members forward promotions to it.
 
 Texts and rules follow etcd's server/etcdserver/server.go.
@@ -31,7 +34,16 @@ from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.retries import TOO_LATE
-from pyetcd.raft import AnyConfChange, ConfChange, Entry, EntryType, Node, ProposalDropped
+from pyetcd.raft import (
+    AnyConfChange,
+    ConfChange,
+    ConfChangeType,
+    Entry,
+    EntryType,
+    Message,
+    Node,
+    ProposalDropped,
+)
 from pyetcd.raft.codec import conf_change_of
 from pyetcd.store.auth.caller import NOBODY, Caller
 from pyetcd.store.cluster import changes
@@ -236,6 +248,37 @@ class Reconfiguration:
                 await self._read_barrier()
                 if checked == self._cluster.list():
                     return self._cluster.list()
+
+    def check_forwarded(self, message: Message) -> None:
+        """Raise ProposalDropped if this member leads, and a proposed change would end its quorum.
+
+        Raft takes a change only if all earlier ones are applied, so the list here is then the current one.
+        """
+        if not self._node.is_leader or not self._config.strict_reconfig_check:
+            return
+        for entry in message.entries:
+            change = conf_change_of(entry) if entry.type else None
+            if isinstance(change, ConfChange) and self._ends_quorum(change):
+                _log.warn(
+                    "dropped a forwarded change of members; reconfigure breaks active quorum",
+                    {
+                        "local-member-id": f"{self._cluster.local_id:x}",
+                        "from": f"{message.from_:x}",
+                        "raft-conf-change": change.type.name,
+                        "raft-conf-change-node-id": f"{change.node_id:x}",
+                    },
+                )
+                raise ProposalDropped
+
+    def _ends_quorum(self, change: ConfChange) -> bool:
+        id, voters = change.node_id, {voter.id for voter in self._cluster.voters()}
+        if change.type is ConfChangeType.ConfChangeRemoveNode and id in voters and self._is_connected(id):
+            voters.remove(id)
+        elif change.type is ConfChangeType.ConfChangeAddNode and id not in voters and len(voters) > 1:
+            voters.add(id)
+        else:
+            return False
+        return sum(map(self._is_connected, voters)) < quorum_of(len(voters))
 
     async def _check_add(self, member: Member) -> None:
         voters = self._cluster.voters()
