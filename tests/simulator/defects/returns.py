@@ -34,6 +34,11 @@ ONCE_THERE = (
         schedule="snapshots_pass_slow_links_near_the_quota",
     ),
     defect(
+        "a leader that has restarted forgets its defragmentation, and a returning member keeps a full file",
+        ("member/replication/catch_up.py", "schema.position(opened.backend)", "0, 0"),
+        schedule="a_member_returns_after_the_leader_has_defragmented_and_restarted",
+    ),
+    defect(
         "a leader with a damaged page leads on, and keeps a follower out",
         ("member/assembly/reacting.py", "self._damaged_leader.tick()", "pass"),
         schedule="a_leader_with_a_damaged_page_hands_over",

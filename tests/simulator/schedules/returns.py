@@ -14,6 +14,8 @@ from pyetcd.config.features import FeatureGates
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
     CompactionResponse,
+    DefragmentRequest,
+    DefragmentResponse,
     HashRequest,
     HashResponse,
     MoveLeaderRequest,
@@ -25,6 +27,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from tests.simulator.checks.harm import Harm, scaled_limits
 from tests.simulator.schedules.flow_control import SMALL_BUDGET, VALUE, WATCH, filled, unread
+from tests.simulator.schedules.restarts import HARDLY_ANY_CACHE
 from tests.simulator.schedules.stage import KV, LIMITS, Schedule, Stage, failure_of
 from tests.simulator.world import limits
 from tests.simulator.world.client import CallFailed, Stream
@@ -242,6 +245,31 @@ async def a_large_entry_takes_free_pages_during_a_compaction(stage: Stage) -> No
     assert not leader.member.alarms.seen
 
 
+async def a_member_returns_after_the_leader_has_defragmented_and_restarted(stage: Stage) -> None:
+    """The follower gets the leader's smaller file, although the leader's disk has the log that it lacks."""
+    limits.apply(LIMITS | HARDLY_ANY_CACHE)
+    leader = await stage.leader()
+    away, other = stage.others(leader)
+    for number in range(20):
+        await stage.put(leader, b"scratch" if number else b"ballast", VALUE)
+    await stage.revision(away)
+    await asyncio.sleep(1.0)
+    size_bytes = away.member.backend.size_bytes
+    away.kill()
+    await stage.compact(leader, await stage.delete(leader, b"scratch"))
+    await asyncio.sleep(1.0)
+    for machine in (leader, other):
+        await stage.ask(machine, MAINTENANCE + "Defragment", DefragmentRequest(), DefragmentResponse)
+        machine.kill()
+        stage.start_again(machine)
+        await stage.serves(leader, other)
+    for number in range(30):
+        await stage.put(leader, b"key/%d" % number, bytes(500))
+    stage.start_again(away)
+    await stage.serves(away)
+    assert away.member.backend.size_bytes < size_bytes / 2
+
+
 async def _damage(stage: Stage, machine: Machine, value: bytes) -> None:
     """Change a value in a member's database, once it is there."""
     path = Path(machine.data_dir, "member/snap/db")
@@ -307,6 +335,7 @@ SCHEDULES = (
         a_large_entry_takes_free_pages_during_a_compaction,
         settings=SETTINGS | SLOW_COMPACTIONS | {"max_request_bytes": 1 << 20},
     ),
+    Schedule(a_member_returns_after_the_leader_has_defragmented_and_restarted, settings={"max_wals": 0}),
     Schedule(a_leader_with_a_damaged_page_hands_over, settings=BY_SNAPSHOT | UNCHECKED),
     Schedule(a_damaged_leader_without_a_successor_leads_on, settings=BY_SNAPSHOT | UNCHECKED),
 )

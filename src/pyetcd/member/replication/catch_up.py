@@ -8,7 +8,8 @@ A follower gets a snapshot instead:
 * if it lags by more than a `--snapshot-catchup-entries` that the user has given;
 * if the log that it lacks is larger than the database;
 * if that log might not fit below the quota, and the follower does not wait for its compactions, as Go etcd;
-* if this member has defragmented since, because the follower would keep a file that may be full;
+* if this member has defragmented since, because the follower would keep a file that may be full. A start
+  cannot tell, so it counts as a defragmentation;
 * if its entries lie before the marker from which this member has started, or before a received snapshot;
 * if a segment has been purged, or cannot be read. Nothing holds a segment back.
 
@@ -32,6 +33,7 @@ from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.raft import Compacted, Entry, ProgressState
 from pyetcd.raft.types import limit_size
 from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM
+from pyetcd.store.storage import schema
 from pyetcd.store.storage.threads import rest
 from pyetcd.store.storage.wal.places import Piece, read_piece
 
@@ -75,7 +77,8 @@ class CatchUp:
         self._followers: dict[int, _Follower] = {}
         self._reading = asyncio.Lock()
         self._database = opened.backend.database  # as of the last tick
-        self._defragmented_index = 0  # the applied index when `_database` last changed
+        # The applied index when `_database` last changed, or was opened.
+        self._defragmented_index, _ = schema.position(opened.backend)
 
     def term(self, to: int, index: int) -> int:
         piece = self._places.find(index)
