@@ -97,6 +97,8 @@ def test_nothing_is_defragmented_for_little_gain_or_without_a_leader(
 
 
 class NoTombstones:
+    may_be_going = False
+
     async def size_bytes(self) -> int:
         return 0
 

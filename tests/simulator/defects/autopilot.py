@@ -145,7 +145,7 @@ OF_PROMOTIONS = (
     ),
     defect(
         "a healed learner waits for an alarm that it may not raise",
-        ("member/upkeep/auto_disarm.py", "elif delays_vote or ", "elif "),
+        ("member/upkeep/auto_disarm.py", "elif (delays_vote or ", "elif ("),
         schedule="a_healed_learner_defragments_before_it_votes",
     ),
 )
@@ -153,13 +153,18 @@ OF_PROMOTIONS = (
 OF_TOMBSTONES = (
     defect(
         "the tombstones of a large deletion keep the database full",
-        ("member/upkeep/auto_disarm.py", "if (alarms or is_pressed) and await", "if False and await"),
+        ("member/upkeep/auto_disarm.py", "if are_kept:", "if False:"),
         schedule="the_autopilot_frees_the_tombstones_of_small_keys",
     ),
     defect(
         "freeing tombstones discards later history",
         ("member/upkeep/tombstones.py", "self._compact(revision)", "self._compact(self._store.revision)"),
         schedule="freeing_tombstones_keeps_later_history",
+    ),
+    defect(
+        "a file that was defragmented during the compaction of its tombstones stays large",
+        ("member/upkeep/tombstones.py", "return self._store.is_compacting", "return False"),
+        schedule="a_slow_compaction_of_tombstones_ends_with_small_files",
     ),
     defect(
         "a member that crashes while it frees tombstones leaves its key behind",

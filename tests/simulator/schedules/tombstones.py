@@ -7,6 +7,8 @@ from itertools import count
 
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
+    CompactionRequest,
+    CompactionResponse,
     DeleteRangeRequest,
     DeleteRangeResponse,
     PutRequest,
@@ -22,6 +24,7 @@ from tests.simulator.world.machine import Machine
 
 QUOTA_BYTES = 400_000
 DISARMING = {"auto_disarm": True, "quota_backend_bytes": QUOTA_BYTES}
+SLOW_COMPACTION = {"compaction_batch_limit": 20, "compaction_sleep_interval_seconds": 0.4}
 
 
 async def put_keys(stage: Stage, machine: Machine, batch: int) -> None:
@@ -93,6 +96,14 @@ async def freeing_tombstones_keeps_later_history(stage: Stage) -> None:
     assert await stage.get(leader, b"b", deletion + 1)
 
 
+async def a_slow_compaction_of_tombstones_ends_with_small_files(stage: Stage) -> None:
+    """The members have room, and defragment, long before the last tombstone has gone."""
+    leader = await stage.leader()
+    request = CompactionRequest(revision=await fill_and_delete(stage, leader))
+    await stage.ask(leader, KV + "Compact", request, CompactionResponse)
+    await has_room_and_only(stage, b"kept")
+
+
 async def a_crash_while_tombstones_are_freed_leaves_no_key(stage: Stage) -> None:
     """The member is killed between the put that makes a revision, and the deletion of that key."""
     [machine] = stage.machines
@@ -110,5 +121,6 @@ async def a_crash_while_tombstones_are_freed_leaves_no_key(stage: Stage) -> None
 SCHEDULES = (
     Schedule(the_autopilot_frees_the_tombstones_of_small_keys, settings=PILOTED, quotas=[QUOTA_BYTES] * 3),
     Schedule(freeing_tombstones_keeps_later_history, settings=DISARMING),
+    Schedule(a_slow_compaction_of_tombstones_ends_with_small_files, settings=DISARMING | SLOW_COMPACTION),
     Schedule(a_crash_while_tombstones_are_freed_leaves_no_key, size=1, settings=DISARMING),
 )

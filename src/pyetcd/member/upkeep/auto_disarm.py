@@ -8,6 +8,7 @@ deletion. The next one follows after a pause that doubles each time.
 
 The tombstones of a large deletion come first, because no defragmentation removes them. Freeing them may take
 a write, which every alarm refuses. So each member clears its own for that, and the last one writes.
+A member makes room without waiting for their compaction, and then defragments once more after it.
 """
 
 from __future__ import annotations
@@ -48,6 +49,8 @@ class Sizes(Protocol):
 class Tombstones(Protocol):
     """See `KeptTombstones`."""
 
+    @property
+    def may_be_going(self) -> bool: ...
     @property
     def need_a_write(self) -> bool: ...
     async def size_bytes(self) -> int: ...
@@ -91,8 +94,9 @@ class Disarming:
 
     async def for_ever(self, check_seconds: float, early_bytes: float) -> None:
         """With `early_bytes`, defragment before the alarm too, once more is in use or the file is full."""
-        backend = self._backend
-        must_shrink = False  # the full file has had an alarm, or its tombstones were freed
+        backend, tombstones = self._backend, self._tombstones
+        must_shrink = False  # the full file has had an alarm
+        has_remains = False  # it may hold tombstones or their pages, so it must shrink even if it is not full
         while True:
             await asyncio.sleep(check_seconds)
             size, used, packed = backend.size_bytes, backend.size_in_use_bytes, backend.packed_bytes
@@ -107,13 +111,17 @@ class Disarming:
             alarms = self._alarms.active(NOSPACE)
             must_shrink = is_full and (must_shrink or bool(alarms))
             try:
-                if (alarms or is_pressed) and await self._free_tombstones():
-                    must_shrink = True
-                    continue
+                are_kept = (alarms or is_pressed or has_remains) and await self._are_tombstones_in_the_way()
+                if are_kept:
+                    has_remains = True
+                    if await self._free_tombstones():
+                        continue
+                are_gone = not (are_kept or tombstones.may_be_going)
+                is_due = is_early or must_shrink or (has_remains and are_gone)
                 if self._send and not is_full and self._has_own_alarm():
                     await self._disarm(self._send)
-                elif delays_vote or ((is_early or must_shrink) and packed <= self._room_bytes):
-                    await self._give_back()
+                elif (delays_vote or (is_due and packed <= self._room_bytes)) and await self._give_back():
+                    has_remains = (has_remains or must_shrink) and (not are_gone or tombstones.may_be_going)
             except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
                 text = error.message if isinstance(error, EtcdError) else str(error)
                 _log.warn("failed to clear or avert the alarm NOSPACE; will try again", {"error": text})
@@ -121,12 +129,15 @@ class Disarming:
     def _has_own_alarm(self) -> bool:
         return any(alarm.memberID == self._member_id for alarm in self._alarms.active(NOSPACE))
 
+    async def _are_tombstones_in_the_way(self) -> bool:
+        """Return whether a compaction has kept many tombstones, and there would be room without them."""
+        size = 0 if self._is_learner() else await self._tombstones.size_bytes()
+        is_worth = size >= WORTH_SHARE * self._quota_bytes
+        return is_worth and self._backend.packed_bytes - size <= self._room_bytes
+
     async def _free_tombstones(self) -> bool:
-        """Free the tombstones that a compaction has kept, if that makes room. Return whether it did."""
+        """Compact the tombstones, unless an alarm refuses the write for that. Return whether it did."""
         tombstones = self._tombstones
-        size = 0 if self._is_learner() else await tombstones.size_bytes()
-        if size < WORTH_SHARE * self._quota_bytes or self._backend.packed_bytes - size > self._room_bytes:
-            return False
         if tombstones.need_a_write and self._send and self._has_own_alarm():
             await self._disarm(self._send)
         if tombstones.need_a_write and self._alarms.active(NOSPACE):
@@ -134,9 +145,10 @@ class Disarming:
         await tombstones.free()
         return True
 
-    async def _give_back(self) -> None:
+    async def _give_back(self) -> bool:
+        """Defragment, unless that must wait for a pause or for disk space. Return whether it did."""
         if self._clock() < self._paused_until or not await self._fits():
-            return
+            return False
         before = self._backend.size_bytes
         try:
             await self._defragment()
@@ -145,6 +157,7 @@ class Disarming:
         finally:
             self._paused_until = self._clock() + self._pause_seconds
             self._pause_seconds = min(2 * self._pause_seconds, DEFRAGMENT_SECONDS)
+        return True
 
     async def _disarm(self, send: Callable[[AlarmRequest], Awaitable[object]]) -> None:
         request = AlarmRequest(memberID=self._member_id, action=AlarmRequest.DEACTIVATE, alarm=NOSPACE)

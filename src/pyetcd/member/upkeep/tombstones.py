@@ -41,6 +41,11 @@ class KeptTombstones:
         return self._size_bytes
 
     @property
+    def may_be_going(self) -> bool:
+        """Whether a compaction is under way, which may still remove tombstones."""
+        return self._store.is_compacting
+
+    @property
     def need_a_write(self) -> bool:
         """Whether no revision follows the measured one yet."""
         return self._store.revision == self._revision

@@ -149,6 +149,11 @@ class Store:
         return is_compacted and self._index.records > self.key_count
 
     @property
+    def is_compacting(self) -> bool:
+        """Whether an accepted compaction has not finished yet."""
+        return not self._compactor.is_idle
+
+    @property
     def is_compaction_held(self) -> bool:
         """Whether a compaction must wait for a read of an older revision."""
         return self._reader.pins.has_below(self._reader.compact_revision)
