@@ -14,9 +14,9 @@ from pyetcd.client.errors import EtcdError, LeaseNotFound
 from pyetcd.client.results import KeyValue
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.editing import refuse_kubernetes
-from pyetcd.explore.holders import is_contender
 from pyetcd.explore.values import is_kubernetes, key_text
 from pyetcd.explore.work import Progress, Refused, Work
+from pyetcd.proto.key_ranges import is_contender
 
 READS_MAX = 16  # in one transaction
 WRITES_MAX = 128  # etcd's default --max-txn-ops
@@ -107,12 +107,10 @@ class RevertPlan:
         change = (
             _change(key, now, then.value, 0 if has_ended else then.lease) if then else _change(key, now, None)
         )
-        if any(kv and is_contender(kv) for kv in (then, now)):
+        if any(kv and is_contender(kv.key, kv.lease) for kv in (then, now)):
             self.locks.append(change)
-        elif not has_ended:
-            self.changes.append(change)
-        elif change.old != change.new:
-            self.expired.append(change)
+        else:
+            (self.expired if has_ended else self.changes).append(change)
 
 
 def differ(one: KeyValue | None, other: KeyValue | None) -> bool:

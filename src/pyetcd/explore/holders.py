@@ -14,6 +14,7 @@ from pyetcd.client.results import KeyValue
 from pyetcd.client.semaphores import name_and_size
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.work import Refused, Work
+from pyetcd.proto.key_ranges import is_contender
 
 KEYS_MAX = 100  # listed for one lease or one queue
 QUEUES_MAX = 10_000
@@ -84,17 +85,12 @@ def locks(client: Client, prefix: bytes = b"") -> Work[list[Queue]]:
     found: dict[bytes, Queue] = {}
     cursor = Cursor(client, prefix)
     for page in cursor.pages():
-        contenders = (kv for kv in page if is_contender(kv))
+        contenders = (kv for kv in page if is_contender(kv.key, kv.lease))
         for name, kvs in groupby(contenders, lambda kv: kv.key.rpartition(b"/")[0]):
             if name in queues or len(queues) < QUEUES_MAX:
                 queues[name] = _joined(name, queues.get(name), list(kvs))
                 found[name] = _behind_older_keys(client, queues[name])
         yield cursor.progress(list(found.values()))
-
-
-def is_contender(kv: KeyValue) -> bool:
-    """Return whether a key holds or waits for a lock or an election."""
-    return kv.lease != 0 and kv.key.endswith(b"/%x" % kv.lease)
 
 
 def _behind_older_keys(client: Client, queue: Queue) -> Queue:

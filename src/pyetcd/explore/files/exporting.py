@@ -13,9 +13,9 @@ from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.files import env_files, yaml_files
 from pyetcd.explore.files.importing import IMPORT_BYTES_MAX, IMPORT_KEYS_MAX, check_format, guess_format
 from pyetcd.explore.files.remarks import KEEP_ADVICE, STRIP_ADVICE, Remarks
-from pyetcd.explore.holders import is_contender
 from pyetcd.explore.values import is_kubernetes, key_text
 from pyetcd.explore.work import Refused, Work
+from pyetcd.proto.key_ranges import is_contender
 
 _SHELL_NAME = re.compile(rb"[A-Za-z_]\w*")
 _FORMAT_MARKS = {"yaml": "---\n", "env": "export "}  # for a misleading first key, such as `a=b` or `a:`
@@ -124,7 +124,7 @@ class _Writer:
     def _takes(self, kv: KeyValue) -> bool:
         """Return whether the key goes into the file, and note what the user must know about it."""
         add = self._remarks.add
-        if is_contender(kv) and (self._format != "etcd" or self._stripped):
+        if is_contender(kv.key, kv.lease) and (self._format != "etcd" or self._stripped):
             add("left out {}: an imported lock or election would never be released", kv.key)
             return False
         if kv.lease and self._skip_leased:

@@ -13,13 +13,13 @@ from pyetcd.client.errors import Compacted, EtcdError
 from pyetcd.client.results import KeyValue
 from pyetcd.client.semaphores import queue_of
 from pyetcd.explore.cursor import Cursor
-from pyetcd.explore.holders import is_contender
 from pyetcd.explore.metrics import HAS_ARCHIVE
 from pyetcd.explore.observing.facts import Seen
 from pyetcd.explore.observing.limit_use import limit_use, stores_limits
 from pyetcd.explore.observing.overview import overview_of
 from pyetcd.explore.replay import stretch
-from pyetcd.explore.usage import database_of, tombstones_of
+from pyetcd.explore.usage import database_of, kept_tombstones
+from pyetcd.proto.key_ranges import is_contender
 from pyetcd.proto.tombstones import REVISION_KEY, WORTH_SHARE
 from pyetcd.tools import doctor
 from pyetcd.tools.doctor.checks.data import size
@@ -242,7 +242,8 @@ def _queue(queue: explore.Queue) -> object:
     prefix = (queue_of(queue.name, queue.size) if queue.kind == "semaphore" else queue.name) + b"/"
     return fields(queue) | {
         "prefix": prefix,
-        "is_blocked": not is_contender(queue.holder) or b"/" in queue.holder.key[len(prefix) :],
+        "is_blocked": not is_contender(queue.holder.key, queue.holder.lease)
+        or b"/" in queue.holder.key[len(prefix) :],
         "holder": _claim(queue.holder),
         "other_holders": [_claim(kv) for kv in queue.other_holders],
         "waiters": [kv.key for kv in queue.waiters],

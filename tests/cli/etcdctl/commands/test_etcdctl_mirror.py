@@ -156,6 +156,19 @@ def test_a_resumed_mirror_writes_the_same_keys_and_no_lock(ctl: Etcdctl, destina
                 assert b'left out the lock or election "a/jobs"' in mirror.communicate()[1]
 
 
+def test_a_key_that_is_only_the_id_of_its_lease_is_no_lock(ctl: Etcdctl, destination: Destination) -> None:
+    with pyetcd.connect(ctl.endpoint) as client:
+        lease = client.leases.grant(600)
+        keys = [f"{lease:x}", f"{lease:x}-later"]
+        for key in keys:
+            client.put(key, "", lease=lease)
+    with ctl.open("make-mirror", destination.endpoint, f"--prefix={keys[0]}") as mirror:
+        try:
+            assert keys_of(destination.take(1))[0] == keys[0]
+        finally:
+            mirror.kill()
+
+
 def test_the_destination_has_credentials_of_its_own(mirrors: Mirrors) -> None:
     for flags in (["--dest-user=u:p"], ["--dest-user=u", "--dest-password=p"]):
         asked = mirrors.same(4, *flags)

@@ -26,7 +26,7 @@ from pyetcd.cli.etcdctl.settings import Settings, name_and_password, tls_of
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
-from pyetcd.proto.key_ranges import prefix_end
+from pyetcd.proto.key_ranges import is_contender, prefix_end
 from pyetcd.proto.lite import KeyValue, Message
 
 PUT = "/etcdserverpb.KV/Put"
@@ -86,10 +86,9 @@ def _tell(mirror: Mirror, done: Event) -> None:
 
 def _left_out(kv: KeyValue) -> bool:
     """Return whether a key holds or waits for a lock or an election, and if so, name that lock."""
-    name, _, last = kv.key.rpartition(b"/")
-    is_lock = kv.lease != 0 and last == b"%x" % kv.lease
+    is_lock = is_contender(kv.key, kv.lease)
     if is_lock:
-        _name_lock(name)
+        _name_lock(kv.key.rpartition(b"/")[0])
     return is_lock
 
 
