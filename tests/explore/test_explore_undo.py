@@ -302,6 +302,21 @@ def test_a_services_key_that_looks_like_a_locks_is_named_and_returns_on_request(
     assert team.root.get(key).lease == lease
 
 
+@pytest.mark.parametrize("has_new_lease", [False, True])
+def test_a_key_that_has_only_lost_a_lease_which_has_ended_is_named_and_stays(
+    team: Team, has_new_lease: bool
+) -> None:
+    old, new = team.root.leases.grant(600), team.root.leases.grant(600) if has_new_lease else 0
+    team.root.put("/a/host", "same", lease=old)
+    mistake = team.root.put("/a/host", "same", lease=new).revision
+    team.root.leases.revoke(old)
+    assert team.ctl()("undo", str(mistake), "--restore-expired").text.splitlines() == [
+        "skip   /a/host (only its lease differs, and the former one has ended)",
+        "Nothing to undo.",
+    ]
+    assert team.root.get("/a/host").mod_revision == mistake
+
+
 def test_a_revert_of_one_key_spares_those_that_start_with_its_name(team: Team) -> None:
     good = team.root.put("/a/rollout", "good").revision
     team.ann.put("/a/rollout", "bad")

@@ -79,6 +79,7 @@ class RevertPlan:
     """The `changes` that lead from `revision` back to the past, and what is left out.
 
     `expired` would restore keys whose leases have ended since. They would have no lease, and stay for ever.
+    One that still has its old value is only named, because its present lease may be in use.
     `locks` would change keys that are named after their leases, as those of locks and elections are. A
     deletion would admit a second holder, and a return would block the waiters. A plan is `restricted` if it
     covers only the keys that the user may read.
@@ -91,6 +92,11 @@ class RevertPlan:
     locks: list[Change] = field(default_factory=list)
     left: list[Left] = field(default_factory=list)
     restricted: bool = False
+
+    @property
+    def restorable_expired(self) -> list[Change]:
+        """The `expired` that bring back a value."""
+        return [change for change in self.expired if change.old != change.new]
 
     @property
     def restorable_locks(self) -> list[Change]:

@@ -60,9 +60,12 @@ def prepare_revert(
 
 
 def with_expired(plan: RevertPlan) -> RevertPlan:
-    """Return a plan that also restores the keys whose leases have ended. They will have no lease."""
+    """Return a plan that also restores its `restorable_expired`. They will have no lease."""
+    restored = {change.key: change for change in plan.restorable_expired}
     return replace(
-        plan, changes=sorted(plan.changes + plan.expired, key=lambda change: change.key), expired=[]
+        plan,
+        changes=sorted([*plan.changes, *restored.values()], key=lambda change: change.key),
+        expired=[change for change in plan.expired if change.key not in restored],
     )
 
 

@@ -111,6 +111,21 @@ def test_a_loop_is_one_row_without_the_deletion_of_another_user(site: Site) -> N
     assert sorted(contents(root)) == keys[:5] + keys[6:]
 
 
+def test_a_key_that_differs_only_by_an_ended_lease_is_named_and_not_restored(site: Site) -> None:
+    tab, root, ann, bob = site
+    lease = root.leases.grant(600)
+    for key in "/ttl/same", "/ttl/value":
+        ann.put(key, "1", lease=lease)
+    mistake = fill(bob, {b"/ttl/same": b"1", b"/ttl/value": b"2"})
+    root.leases.revoke(lease)
+    site.open("undo", revisions=str(mistake))
+    tab.press("Undo")
+    tab.dialog.get_by_label("Also restore 1 key").check()
+    tab.confirm("Undo")
+    tab.sees("Left out 1 key whose lease has ended: /ttl/same")
+    assert (root.get("/ttl/same").mod_revision, root.get("/ttl/value").value) == (mistake, b"1")
+
+
 def test_compacted_changes_have_their_authors_and_are_undone_from_the_archive(site: Site) -> None:
     tab, root, ann, bob = site
     lease = root.leases.grant(600)

@@ -93,7 +93,7 @@ def _planning(context: Context, work: explore.Work[explore.RevertPlan], command:
         "plan": name,
         "from_archive": plan.from_archive,
         "rows": _row_count(plan),
-        "read_only": sum(change.read_only for change in plan.changes + plan.expired),
+        "read_only": sum(change.read_only for change in plan.changes + plan.restorable_expired),
         "phrase": phrase,
         "command": command,
     }
@@ -112,6 +112,7 @@ def undo_choice(context: Context, *, plan: str, unticked: list[int]) -> dict[str
         for action in ("create", "update", "delete")
     } | {
         "expired": [each.key for each in found.expired],
+        "restorable_expired": [each.key for each in found.restorable_expired],
         "locks": [each.key for each in found.locks],
         "restorable_locks": [each.key for each in found.restorable_locks],
         "left": [each.key for each in found.left],

@@ -79,8 +79,12 @@ def carry_out(
 
 
 def _show_left_out(plan: RevertPlan, left: Mapping[bytes, str]) -> None:
+    restorable = {change.key for change in plan.restorable_expired}
     for change in plan.expired:
-        emit(f"skip   {key_word(change.key)} (its lease has ended; see --restore-expired)\n")
+        if change.key in restorable:
+            emit(f"skip   {key_word(change.key)} (its lease has ended; see --restore-expired)\n")
+        else:
+            emit(f"skip   {key_word(change.key)} (only its lease differs, and the former one has ended)\n")
     restorable = {change.key for change in plan.restorable_locks}
     for change in plan.locks:
         advice = "; see --restore-locks" if change.key in restorable else ""

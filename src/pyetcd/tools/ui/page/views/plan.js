@@ -120,8 +120,9 @@ async function confirmUndo({ plan, phrase, prefix, one_key, revision, revisions 
       named("To delete", "delete"),
       named("To change back", "update"),
       named("To bring back", "create"),
-      named("Its lease has ended", "expired"),
-      counts.expired && option("expired", `Also restore ${plural(counts.expired, "key")} whose lease has ended. Such a key will never expire.`),
+      named("Its lease has ended", "restorable_expired"),
+      counts.restorable_expired &&
+        option("expired", `Also restore ${plural(counts.restorable_expired, "key")} whose lease has ended. Such a key will never expire.`),
       named("Named after its living lease", "restorable_locks"),
       counts.restorable_locks && option("locks", "Also restore these. If one is a lock's key, others may wait until its lease ends."),
     ],
@@ -135,11 +136,11 @@ async function confirmUndo({ plan, phrase, prefix, one_key, revision, revisions 
       const takeBack = written.count > 0 && [" ", h("a", { href: href("undo", { revisions: written.revisions }) }, "Take this back")];
       const keys = plural(written.count, "key");
       const done = [revisions ? `Undid the changes of ${keys}.` : `Reverted ${keys} to revision ${revision}.`, takeBack];
-      const restored = new Set(locks ? first.restorable_locks : []);
-      const rest = {
-        counts: { ...counts, expired: !expired && counts.expired, locks: counts.locks - (locks ? counts.restorable_locks : 0) },
-        first: { ...first, locks: first.locks.filter((key) => !restored.has(key)) },
-      };
+      const rest = { counts: { ...counts }, first: { ...first } };
+      for (const kind of [expired && "expired", locks && "locks"].filter(Boolean)) {
+        rest.counts[kind] -= counts[`restorable_${kind}`];
+        rest.first[kind] = first[kind].filter((key) => !first[`restorable_${kind}`].includes(key));
+      }
       fill(body, outcome(written, done, button("Compare again", reload), takeBack), leftOut(rest, "Left out"));
     },
   });
