@@ -323,3 +323,15 @@ def test_the_example_in_the_docs_runs(server: Etcd) -> None:
     page = (Path(__file__).parents[2] / "docs" / "explore.md").read_text()
     [example] = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     exec(example.replace("127.0.0.1:2379", server.client_url), {})
+
+
+def test_space_counts_the_tombstones_of_a_large_database_that_has_later_revisions(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyetcd.explore.replay.BYTES_MAX", 1)  # so that this database counts as large
+    fill(client, {b"/seen/%099d" % number: b"" for number in range(100)})
+    client.compact(client.delete("/seen/", prefix=True).revision, physical=True)
+    for value in "123":
+        client.put("later", value)
+    found = finish(explore.space(client, history="latest"))
+    assert (found.replayed.is_whole, found.database.tombstones > 100 * 105) == (False, True)

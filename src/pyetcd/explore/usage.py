@@ -31,6 +31,7 @@ from pyetcd.explore.work import Progress, Refused, Work
 from pyetcd.proto.tombstones import tombstone_bytes
 
 TALLIED_MAX = 50_000  # prefixes, and keys, whose history is remembered; then the smaller half is forgotten
+LATER_REVISIONS_MAX = 1000  # behind tombstones; a Go member loads them all for a watch of those
 METRICS_SECONDS = 2.0
 _ENTRY_BYTES = 16 + 17  # a record's header in its page, and the revision by which it is stored
 _LEASE_BYTES = 16 + 8 + 13  # the header, the ID by which it is stored, and a message with the ID and the TTL
@@ -65,8 +66,8 @@ class Database:
     """One member's file, in bytes. `quota` is None if the member does not tell it.
 
     `free` is the pages that a defragmentation would return. `tombstones` are those that the latest
-    compaction has kept under the prefix; they count only if all history was read. `other` is the rest of what
-    is in use: other keys, users, and the headers and unfilled ends of pages.
+    compaction has kept under the prefix, as `kept_tombstones` counts them. `other` is the rest of what is in
+    use: other keys, users, and the headers and unfilled ends of pages.
     """
 
     size: int
@@ -181,10 +182,17 @@ def _record_bytes(kv: KeyValue) -> int:
     return _ENTRY_BYTES + tags_and_varints + len(kv.key) + len(kv.value)
 
 
-def tombstones_of(client: Client, cursor: Cursor, revision: int) -> int:
-    """Return the bytes of one revision's tombstones. Old releases of etcd do not tell a compacted one's."""
-    batches = replay(client, cursor, Stretch(revision, revision - 1, revision), only="delete")
-    return sum(tombstone_bytes(event.key) for _, events in batches for event in events)
+def kept_tombstones(client: Client, cursor: Cursor, kept: Stretch) -> int:
+    """Return the bytes of the tombstones that the latest compaction has kept.
+
+    Return 0 if a long history follows them that the caller does not read. Old releases of etcd tell none.
+    """
+    oldest = kept.oldest
+    if oldest > 1 and (kept.is_whole or kept.last - oldest <= LATER_REVISIONS_MAX):
+        with suppress(Compacted):  # they are gone then
+            batches = replay(client, cursor, Stretch(oldest, oldest - 1, oldest), only="delete")
+            return sum(tombstone_bytes(event.key) for _, events in batches for event in events)
+    return 0
 
 
 def database_of(client: Client) -> Database | None:
@@ -250,9 +258,7 @@ def _read_history(
         latest = (event for event in events if event.revision == chosen.last and event.type == "delete")
         past.latest_tombstones += sum(tombstone_bytes(event.key) for event in latest)
         yield Progress(done, chosen.revisions + cursor.total, nothing)
-    if chosen.is_whole and chosen.oldest > 1:
-        with suppress(Compacted):  # they are gone then
-            past.kept_tombstones = tombstones_of(client, cursor, chosen.oldest)
+    past.kept_tombstones = kept_tombstones(client, cursor, chosen)
     if not chosen.revisions:
         past.latest_tombstones = past.kept_tombstones
     if past.total and not chosen.is_whole:

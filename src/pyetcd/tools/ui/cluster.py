@@ -32,7 +32,6 @@ from pyetcd.tools.ui.values import preview
 
 MAINTENANCE_SECONDS: Final = 600.0  # for a compaction or a defragmentation
 LEASE_KEYS_MAX: Final = 100
-LATER_REVISIONS_MAX: Final = 1000  # behind tombstones; a Go member loads them all for a watch of those
 OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
 FAILURE_SECONDS: Final = 60.0  # a failed check warns this long, and is then only named in the verdict
 THOROUGH_FACTS: Final = (
@@ -167,9 +166,7 @@ def _free_tombstones(context: Context) -> bool:
     client = context.client
     cursor = Cursor(client, b"")
     kept, file = stretch(client, cursor, whole=False), database_of(client)
-    if not file or (not kept.is_whole and kept.last - kept.oldest > LATER_REVISIONS_MAX):
-        return False
-    if tombstones_of(client, cursor, kept.oldest) < WORTH_SHARE * (file.quota or file.size):
+    if not file or kept_tombstones(client, cursor, kept) < WORTH_SHARE * (file.quota or file.size):
         return False
     if not kept.revisions:
         client.put(REVISION_KEY, b"")
