@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -54,6 +55,13 @@ def test_keys_that_have_changed_since_stay_and_are_named(client: Client) -> None
     }
     again = undone(client, mistake)
     assert (again.changes, again.left) == ([], left)
+
+
+def test_the_plan_of_one_large_deletion_shows_progress_by_keys(client: Client) -> None:
+    fill(client, {b"k%04d" % number: b"" for number in range(2500)})
+    steps = list(explore.plan_undo(client, [client.delete("k", prefix=True).revision]))
+    assert (steps[0].done, steps[0].total >= 2500, steps[-1].done) == (0, True, steps[-1].total)
+    assert all(0 <= later.done - step.done <= 1001 for step, later in pairwise(steps))
 
 
 def test_an_undo_refuses_revisions_that_it_cannot_have_meant(client: Client) -> None:

@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import cache, partial
-from itertools import groupby
+from itertools import batched, groupby
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import Compacted
@@ -28,6 +28,7 @@ from pyetcd.explore.values import key_text
 from pyetcd.explore.work import Progress, Refused, Work
 
 REVISIONS_MAX = 1_000_000
+STEP_KEYS = 1000
 _RANGE = re.compile(r"([0-9]{1,19})(?:-([0-9]{1,19}))?")
 
 type Follow = Callable[[int, bytes, Callable[[int], KeyValue | None]], None]
@@ -90,10 +91,20 @@ def _plan(
             raise RevisionGone(f"the state before revision {first} has been compacted")
         archived(prefix, range(first, kept.oldest + 1), trails.follow)
     start = max(first - 1, kept.oldest)
-    own, total = Stretch(kept.oldest, start, max(start, last)), kept.last - start
+    own = Stretch(kept.oldest, start, max(start, last))
+    expected = abs(_count(client, cursor, own.after) - _count(client, cursor, own.last))
+
+    def progress(revisions: int, planned: int = 0) -> Progress[RevertPlan]:
+        """Count each revision once, and each key twice: when it is found, and when it is planned."""
+        found = len(trails.by_key)
+        return Progress(revisions + found + planned, kept.last - start + 2 * max(expected, found), plan)
+
+    yield progress(0)
     for done, events in replay(client, cursor, own, previous=True):
-        trails.add(events)
-        yield Progress(done, total, plan)
+        for some in batched(events, STEP_KEYS, strict=False):
+            trails.add(some)
+            yield progress(done)
+        yield progress(done)
     if not trails.by_key:
         under = f" under {key_text(prefix)}" * bool(prefix) + " that you may read" * cursor.restricted
         raise Refused(f"revision {revisions_text(chosen)} has changed no key{under}")
@@ -101,14 +112,23 @@ def _plan(
     for key, end in clipped(cursor.spans, touched) if own.last < kept.last else []:
         for reached, events in events_between(client, key, end, own.last + 1, kept.last):
             trails.add(events)
-            yield Progress(reached - start, total, plan)
-    lease_info = cache(client.leases.info)
-    for key, trail in sorted(trails.by_key.items()):
+            yield progress(reached - start)
+    lease_info, expected = cache(client.leases.info), len(trails.by_key)
+    for planned, (key, trail) in enumerate(sorted(trails.by_key.items())):
+        if planned % STEP_KEYS == 0:
+            yield progress(kept.last - start, planned)
         if trail.revision in chosen:
             plan.add(key, trail.before, trail.now, lease_info)
         elif differ(trail.before, trail.now):
             plan.left.append(Left(key, trail.revision, trail.now and trail.now.value))
-    yield Progress(total, total, plan)
+    yield progress(kept.last - start, expected)
+
+
+def _count(client: Client, cursor: Cursor, revision: int) -> int:
+    """Count the readable keys at a revision. Raises Compacted."""
+    return sum(
+        client.range(key, end=end, revision=revision, count_only=True).total for key, end in cursor.spans
+    )
 
 
 @dataclass(slots=True)
@@ -128,7 +148,7 @@ class _Trails:
         self._chosen = chosen
         self._readable = readable
 
-    def add(self, events: list[Event]) -> None:
+    def add(self, events: Iterable[Event]) -> None:
         """Follow a watch's events. Raises Compacted."""
         for event in events:
             self.follow(event.revision, event.key, partial(_state_in, event))

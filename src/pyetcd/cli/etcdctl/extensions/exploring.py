@@ -55,17 +55,12 @@ def connected(
 
 
 def with_bar[T](work: Work[T]) -> Work[T]:
-    """Pass the steps on, and draw a progress bar if there is much to do."""
-    step = next(work)
-    yield step
-    if step.total < BAR_FROM_KEYS:
-        yield from work
-        return
-    with closing(ProgressBar(step.total)) as bar:
-        done = 0
+    """Pass the steps on, and draw a progress bar once there is much to do."""
+    yield next(work)
+    with closing(ProgressBar(0)) as bar:
         for step in work:
-            bar.advance(step.done - done)
-            done = step.done
+            if bar.total or step.total >= BAR_FROM_KEYS:
+                bar.reached(step.done, step.total)
             yield step
 
 
