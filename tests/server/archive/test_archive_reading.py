@@ -115,11 +115,24 @@ def log(location: Path, made: Made, *arguments: str, end: int = 39, error: str =
     said = tool("etcdctl", "archive", "log", *source, *arguments, code=int(bool(error))).splitlines()
     if error:
         assert error in said.pop()
-    while said[-1].startswith(("These changes name no user.", "To take a change back")):
+    while said[-1].startswith(("These changes name no user.", "To take ")):
         said.pop()
     *lines, last = said
     assert last.startswith(f"This holds up to revision {end} at 1970-")
     return lines
+
+
+def test_the_log_names_the_undo_of_a_series_without_the_changes_between(tmp_path: Path) -> None:
+    made = Made(open_objects(str(tmp_path)))
+    made.segment([put(b"/job/%02d" % number) for number in range(14)])
+    deletions = [delete(b"/job/%02d" % number) for number in range(14)]
+    made.segment([*deletions[:5], put(b"/job/other"), *deletions[5:12]])
+    made.segment(deletions[12:])
+    said = tool("etcdctl", "archive", "log", "/job/", "--from", tmp_path, "--timeline", made.name)
+    assert [line for line in said.splitlines() if "series" in line] == [
+        "To take back a series that deleted 12 keys, begin with: etcdctl undo 16-20 22-28 --prefix=/job/"
+        " --dry-run"
+    ]
 
 
 def test_the_log_lists_each_revision_and_marks_large_deletions(made: Made, tmp_path: Path) -> None:

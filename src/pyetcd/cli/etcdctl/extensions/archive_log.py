@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from contextlib import closing
+from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd.cli.command import Invocation
@@ -29,6 +31,7 @@ from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.client.errors import PermissionDenied
 from pyetcd.explore import Span, readable
+from pyetcd.explore.undoing import revisions_text
 from pyetcd.explore.values import common_start, key_word
 from pyetcd.server.archive.catalog import Catalog, described, read_catalogs
 from pyetcd.server.archive.history import Gap, History
@@ -37,7 +40,7 @@ from pyetcd.server.archive.lineage import left_out
 from pyetcd.server.archive.objects import open_objects
 from pyetcd.server.archive.skimming import Changes
 from pyetcd.server.archive.times import shown
-from pyetcd.server.archive.writes import HOWS, Author
+from pyetcd.server.archive.writes import HOWS, NOBODYS, Author
 
 DAY_MS: Final = 86_400_000
 LARGE_KEYS: Final = 10
@@ -77,6 +80,8 @@ def log(call: Invocation) -> None:
         print(note, file=sys.stderr)
     if form == "simple" and listing.count:
         print(UNDO_HINT, file=sys.stderr)
+        for series in listing.series.large:
+            print(_undo_advice(series, call.args[0] if prefix else ""), file=sys.stderr)
     fail_if_restricted(listing.only is not None)
     if listing.has_gap:
         raise Exit(ERROR, "the list is incomplete, because the archive has a gap")
@@ -114,11 +119,49 @@ def _last_day_ms(catalog: Catalog) -> int:
     return runs[-1].end.unix_ms - DAY_MS if runs else 0
 
 
+@dataclass(slots=True)
+class Series:
+    """Deletions of one user that follow each other quickly. `last_ms` is the time of the last one."""
+
+    user: str
+    last_ms: int = 0
+    keys: int = 0
+    revisions: list[int] = field(default_factory=list)
+
+
+class SeriesFinder:
+    """Collects the `large` series. A deletion that is large by itself belongs to none."""
+
+    def __init__(self) -> None:
+        self.large: list[Series] = []
+        self._latest: dict[str, Series] = {}
+
+    def add(self, changes: Changes) -> None:
+        count, (user, how), (_, revision, unix_ms) = len(changes.deleted), changes.author, changes.moment
+        if not 0 < count < LARGE_KEYS or how in NOBODYS:
+            return
+        series = self._latest.get(user)
+        if series is None or abs(unix_ms - series.last_ms) > SERIES_PAUSE_MS:
+            series = self._latest[user] = Series(user)
+        if series.keys < LARGE_KEYS <= series.keys + count:
+            self.large.append(series)
+        series.last_ms, series.keys = unix_ms, series.keys + count
+        series.revisions.append(revision)
+
+
+def _undo_advice(series: Series, prefix: str) -> str:
+    who = f" by {name_text(series.user)}" if series.user else ""
+    flag = f" --prefix={shlex.quote(prefix)}" if prefix else ""
+    command = f"etcdctl undo {revisions_text(series.revisions)}{flag} --dry-run"
+    return f"To take back a series{who} that deleted {keys_counted(series.keys)}, begin with: {command}"
+
+
 class Listing:
     def __init__(self, as_json: bool, only_deletions: bool, only_user: str, bar: ProgressBar) -> None:
         self.count = 0
         self.has_gap = False
         self.authors: set[Author] = set()
+        self.series = SeriesFinder()
         self.only: list[Span] | None = None  # what the user may read, if that is not all
         self._bar = bar
         self._shares_terminal = bar.is_shown and sys.stdout.isatty()
@@ -157,6 +200,7 @@ class Listing:
             keys = {"put": item.put, "deleted": item.deleted}
             self._json.show({"revision": revision, **times, **author_fields(author), **keys, **mark})
         else:
+            self.series.add(item)
             kinds = (("put", item.put), ("delete", item.deleted))
             text = ", ".join(f"{verb} {_named(keys)}" for verb, keys in kinds if keys)
             warning = f"  <- LARGE DELETION; the revision before it is {before}" if before else ""
