@@ -13,9 +13,10 @@ class Arguments:
     `complaint` is the error for another number. Without it, the error is cobra's and comes with the usage.
     `surplus` replaces it if there are too many. An error repeats no argument, which may be a secret.
     `choices` restricts each argument. With `then_program`, the words after `--` do not count.
+    With `program_at`, the arguments from that position on are a program, even without `--`.
     """
 
-    __slots__ = ("choices", "complaint", "least", "most", "surplus", "then_program")
+    __slots__ = ("choices", "complaint", "least", "most", "program_at", "surplus", "then_program")
 
     def __init__(
         self,
@@ -26,6 +27,7 @@ class Arguments:
         surplus: str | Callable[[list[str]], str] = "",
         choices: tuple[str, ...] = (),
         then_program: bool = False,
+        program_at: int | None = None,
     ) -> None:
         self.least = least
         self.most = most
@@ -33,6 +35,7 @@ class Arguments:
         self.surplus = surplus
         self.choices = choices
         self.then_program = then_program
+        self.program_at = program_at
 
     def usage_error(self, args: list[str]) -> str:
         """Return cobra's error for a wrong number of arguments, or "". Raises Exit with a `complaint`."""

@@ -276,6 +276,10 @@ def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
         else:
             plain.append(word)
     if by_name["help"].value:
+        program_at = command.takes.program_at if command.takes else None
+        if program_at is not None and plain[program_at:]:
+            remedy = f"put -- before the program if the flag is its own, or run '{command.path} --help'"
+            raise Exit(BAD_ARGS, f"the program was not run, because -h or --help asks for help: {remedy}")
         raise CommandHelpWanted(command)
     call = Invocation(command, plain, dash, argv)
     _refuse_values_of_switches(call)

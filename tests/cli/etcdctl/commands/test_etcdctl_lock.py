@@ -155,8 +155,17 @@ def test_the_program_knows_the_locks_key_and_revision(line: Line) -> None:
     _, revision = line.run("real", "lock", "l", sys.executable, "--", "-c", show).text.split()
     assert int(revision) > before
     assert line.ctl("get", "--prefix", "l/").out == b"", "the lock was given back"
-    kept = line.ctl.with_variables(ETCD_LOCK_REV="mine")("lock", "l", sys.executable, "--", "-c", show)
-    assert kept.text.split()[1] == "mine"
+    nested = line.ctl.with_variables(ETCD_LOCK_KEY=key, ETCD_LOCK_REV=revision)
+    own_key, own_revision = nested("lock", "inner", sys.executable, "--", "-c", show).text.split()
+    assert (own_key.startswith("inner/"), int(own_revision) > int(revision)) == (True, True)
+
+
+def test_help_is_refused_where_it_may_be_meant_for_the_program(line: Line) -> None:
+    for flag in "-h", "--help":
+        ran = line.run("ours", "lock", "l", "du", flag)
+        assert (ran.code, ran.out, b"put -- before the program" in ran.err) == (128, b"", True)
+    assert line.run("ours", "lock", "l", "--", "echo", "-h").text == "-h\n"
+    assert "ETCD_LOCK_KEY" in line.run("ours", "lock", "l", "-h").text
 
 
 @STARTS

@@ -140,7 +140,7 @@ def _run(held: Lock, lease: HeldLease, program: list[str]) -> None:
     watcher.start()
     failed: programs.Failed | None = None
     try:
-        programs.run(program, {**variables, **os.environ}, is_lost)
+        programs.run(program, {**os.environ, **variables}, is_lost)
     except programs.Failed as error:
         failed = error
     try:

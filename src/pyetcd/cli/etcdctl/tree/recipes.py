@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.arguments import Arguments, at_least, exactly
+from pyetcd.cli.arguments import Arguments, exactly
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree.parts import later, parent
 from pyetcd.cli.flag import Flag, number, single, switch, text, unsigned
@@ -33,7 +33,9 @@ def lock_command() -> Command:
         "lock <lockname> [exec-command arg1 arg2 ...]",
         "Hold a lock while a program runs, or until interrupted",
         later("commands.lock", "lock"),
-        takes=at_least(1, "lock takes a lock name argument and an optional command to execute"),
+        takes=Arguments(
+            1, None, "lock takes a lock name argument and an optional command to execute", program_at=1
+        ),
         long="""Hold a lock while a program runs, or until interrupted.
 
 The program finds the lock's key in ETCD_LOCK_KEY and its revision, which no later holder shares, in
