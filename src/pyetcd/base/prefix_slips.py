@@ -18,7 +18,11 @@ _SLIPS: Final = (  # (pattern, what is wrong)
     ),
     (r"\*", "has a *, but prefixes are literal: /logs/ stands for all keys that begin with /logs/"),
     (r"^\^/|/\.\.\.$|\{\w+\.\.\w+\}", "looks like a pattern, but a prefix is plain text, such as /logs/"),
-    (r"\$\{\w+\}|\$\(\w+\)", "has a variable that was not expanded"),
+    (
+        r"\$\{\w.*\}|\$\(\w+\)|\{\{.+\}\}"
+        r"|(?!\$SYS\b)(?:(?<![^\W_])\$[A-Za-z_]|\$[A-Z_]{2})",  # but not MQTT's $SYS, or Java's Outer$Inner
+        "has a variable that was not expanded",
+    ),
     (r"^['\"\u2018\u201c\[]|['\"\u2019\u201d]$", "has a stray quote or bracket"),
 )
 _INVISIBLE: Final = r"[\x00-\x1f\x7f\xa0\u200b\ufeff]|^\s|\s$"

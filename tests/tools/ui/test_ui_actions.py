@@ -51,6 +51,7 @@ def test_only_the_choice_of_all_keys_grants_them(ui: Ui, root: Client) -> None:
     assert "must come after" in ui.error("grant_permission", **grant, scope="range", key="b", end="a")
     assert "are literal" in ui.error("grant_permission", **grant, scope="key", key="/team/*/cfg")
     assert "not expanded" in ui.error("grant_permission", **grant, scope="prefix", key="/${TEAM}/")
+    assert "not expanded" in ui.error("grant_permission", **grant, scope="range", key="/$TEAM/", end="\\x00")
     assert root.auth.permissions("wide") == []
     ui.result("grant_permission", **grant, scope="key", key=r"/team/\x2a")
     root.auth.revoke_permission("wide", "/team/*")

@@ -9,6 +9,7 @@ from typing import Final, Literal
 from pyetcd import explore
 from pyetcd.base.prefix_slips import escaped, slip_in
 from pyetcd.client.errors import AuthenticationFailed, EtcdError, Unavailable
+from pyetcd.explore.spans import NO_END
 from pyetcd.explore.values import utf8
 from pyetcd.net.passwords import flaw_of
 from pyetcd.proto.errors import INVALID_AUTH_MANAGEMENT
@@ -115,7 +116,7 @@ def grant_permission(
     if _FIELDS_OF_SCOPES.get(scope) != (bool(key), bool(end)):
         raise explore.Refused("Name a key, a prefix or both ends of a range, or choose all keys.")
     first = explore.parse_key(key)
-    if not end and (slip := slip_in(key)):
+    if end in (b"", NO_END) and (slip := slip_in(key)):
         raise explore.Refused(f"The {scope} {slip}. If the keys really look so, write {escaped(first)}")
     if end and not explore.Span(first, end).holds(first):
         raise explore.Refused("The end of the range must come after its first key.")

@@ -97,6 +97,7 @@ def test_enter_on_a_terminal_adds_a_user_who_has_no_password(run: Run, server: S
         (["", "/app/"], "is empty"),
         (["/app/*"], "prefixes are literal"),
         (["/${TEAM}/", "--prefix"], "not expanded"),
+        (["/$TEAM/", "--from-key"], "not expanded"),
     ],
 )
 def test_a_permission_with_a_slip_is_not_granted(

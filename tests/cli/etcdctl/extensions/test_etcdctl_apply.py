@@ -191,6 +191,7 @@ MISTAKES = {
     "roles:\n  a:\n    - access: read\n      prefix:": "line 4: prefix needs one value",
     "roles:\n  a:\n    - {access: read, key: k, prefix: k}": "line 3: give exactly one of",
     "roles:\n  a:\n    - {access: read, from: b, to: a}": "line 3: to must come after from",
+    "roles:\n  a:\n    - {access: read, from: /$TEAM/}": "line 3: the from /$TEAM/ has a variable",
     "roles:\n  a:\n    - {access: read, key: k}\n    - {access: write, key: k}": "line 4: the role a has",
     "users:\n  a:\n    password: secret": "line 3: unknown field 'password'",
     "users:\n  a:\n    password-env: secret": "line 3: the password of a: its variable is not set",

@@ -48,7 +48,7 @@ def grant_permission(call: Invocation) -> None:
     if permission is None:
         raise Exit(BAD_ARGS, f"invalid permission type: {kind}")
     key, end = _span(call, call.args[2:])
-    if (call.on("prefix") or not end) and (slip := slip_in(call.args[2])):
+    if (call.on("prefix") or end in (b"", OPEN_END)) and (slip := slip_in(call.args[2])):
         remedy = "grant a range from <key> to <endkey>, or use `etcdctl apply`"
         raise Exit(BAD_ARGS, f"{quote(key)} {slip}. If the keys really look so, {remedy}")
     session = Session(call)

@@ -131,7 +131,7 @@ class _Fields:
         return tree
 
     def key(self, field: str) -> bytes:
-        """Return the bytes of a prefix or a single key. Refuse one that looks like a slip."""
+        """Return the bytes of a prefix, or of a key without an end. Refuse one that looks like a slip."""
         text = self.text(field)
         key = parse_key(text)
         if slip := slip_in(text):
@@ -183,7 +183,7 @@ def _permissions(role: str, tree: Tree) -> Permissions:
 
 def _span(fields: _Fields) -> Span:
     form = fields.one_of("prefix", "key", "from")
-    key = parse_key(fields.text(form)) if form == "from" else fields.key(form)
+    key = parse_key(fields.text(form)) if form == "from" and "to" in fields else fields.key(form)
     if "to" in fields and form != "from":
         raise fields.refusal("to", f"to goes with from, not with {form}")
     if form == "prefix":
@@ -294,13 +294,13 @@ def fields_of(span: Span) -> dict[str, str]:
     for prefix in (b"", span.key):
         if Span.of_prefix(prefix) == span:
             return {"prefix": _written(prefix)}
-    return {"from": key_text(span.key)} | (
-        {} if span.range_end == NO_END else {"to": key_text(span.range_end)}
-    )
+    if span.range_end == NO_END:
+        return {"from": _written(span.key)}
+    return {"from": key_text(span.key), "to": key_text(span.range_end)}
 
 
 def _written(key: bytes) -> str:
-    """Return a prefix or a single key as a file must have it."""
+    """Return a prefix, or a key without an end, as a file must have it."""
     text = key_text(key)
     return escaped(key) if slip_in(text) else text
 
