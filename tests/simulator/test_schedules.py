@@ -30,24 +30,31 @@ def play(request: pytest.FixtureRequest):
     A player imports the product once, which costs more than most runs.
     """
     command = [sys.executable, "-m", "tests.simulator.schedules", "-"]
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     players, own = [], threading.local()
 
-    def verdict(name: str) -> str:
+    def printed(name: str) -> list[str]:
         if not hasattr(own, "player"):
             own.player = subprocess.Popen(command, **pipes, text=True, process_group=0)
             players.append(own.player)
         print(name, file=own.player.stdin, flush=True)
-        return own.player.stdout.readline().strip()
+        lines = []
+        for line in own.player.stdout:
+            lines.append(line)
+            if line in (f"{name} passes\n", f"{name} fails\n"):
+                break
+        return lines
 
-    items = [
-        item for item in request.session.items if item.path == request.path and "play" in item.fixturenames
-    ]
+    def verdict(name: str) -> str:
+        *story, last = played[name].result()
+        print(*story, sep="")
+        return last.strip()
+
+    items = [item for item in request.session.items if item.path == request.path]
+    names = [item.callspec.params["name"] for item in items if "play" in item.fixturenames]
     threads = ThreadPoolExecutor(os.process_cpu_count())
-    verdicts = {
-        name: threads.submit(verdict, name) for name in (item.callspec.params["name"] for item in items)
-    }
-    yield lambda name: verdicts[name].result()
+    played = {name: threads.submit(printed, name) for name in names}
+    yield verdict
     threads.shutdown(wait=False, cancel_futures=True)
     for player in players:
         os.killpg(player.pid, signal.SIGKILL)  # also a schedule that hangs
