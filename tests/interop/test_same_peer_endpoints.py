@@ -88,7 +88,7 @@ class SameAs:
             raise errors.LEASE_NOT_FOUND
         return LeaseLife(TTL - 1, TTL, [b"with a lease"] if keys else ())
 
-    async def hash_kv(self, revision: int) -> PeerHash:
+    async def hash_kv(self, revision: int, as_etcd: bool) -> PeerHash:
         found = self._hash
         assert isinstance(found, HashKVResponse)
         if revision == 2:

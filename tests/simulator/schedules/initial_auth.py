@@ -46,7 +46,7 @@ def found_anew(stage: Stage, machines: Sequence[Machine], content: str = PASSWOR
         stage.start_again(machine)
 
 
-async def restart_all(stage: Stage) -> None:
+async def _restart_all(stage: Stage) -> None:
     for machine in stage.machines:
         machine.kill()
     for machine in stage.machines:
@@ -106,7 +106,7 @@ async def a_follower_sets_root_up_if_the_leader_lacks_the_flag(stage: Stage) -> 
 async def a_cluster_with_a_key_stays_open_and_needs_no_password(stage: Stage) -> None:
     await stage.put(await stage.leader(), b"key")
     set_flag(stage.machines, "")
-    await restart_all(stage)
+    await _restart_all(stage)
     await stage.put(await stage.leader(), b"key")
 
 
@@ -125,7 +125,7 @@ async def authentication_that_root_has_disabled_stays_off(stage: Stage) -> None:
         8.0,
         root,
     )
-    await restart_all(stage)
+    await _restart_all(stage)
     await stage.put(await stage.leader(), b"key")
 
 
