@@ -18,6 +18,7 @@ POLICIES = "/apis/networking.k8s.io/v1/namespaces/apps/networkpolicies"
 KINDS = {
     "v1": ("ConfigMap", "Service", "ServiceAccount"),
     "apps/v1": ("StatefulSet",),
+    "batch/v1": ("Job",),
     "networking.k8s.io/v1": ("NetworkPolicy",),
     "policy/v1": ("PodDisruptionBudget",),
     "rbac.authorization.k8s.io/v1": ("Role", "RoleBinding"),

@@ -146,6 +146,7 @@ NO_METRICS = {  # fixtures, a folder, and options of .proto files
     "etcd_names",
     "etcd_version_field",
     "etcd_version_msg",
+    "etcd_async_client",
     "etcd_factory",
     "etcd_client",
     "etcd_cluster",

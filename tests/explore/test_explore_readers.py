@@ -28,7 +28,7 @@ TEXTS = {
 
 def exported(format: str, texts: dict[str, str], page_keys: int = 256) -> tuple[bytes, list[str]]:
     report = explore.ExportReport()
-    writer = _Writer(format, 1, b"", False, report)
+    writer = _Writer(format, 1, b"", False, False, report)
     kvs = [KeyValue(key.encode(), text.encode(), 1, 1, 1, 0) for key, text in texts.items()]
     pieces = [writer.add(kvs[at : at + page_keys]) for at in range(0, len(kvs), page_keys)]
     return b"".join(pieces) + writer.finish(), report.warnings
