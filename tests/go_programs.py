@@ -36,6 +36,7 @@ PROGRAMS = {
     "gox509": ("tests/interop/go", "./gox509"),
     "gosort": ("tests/interop/gosort", "."),
     "gotls": ("tests/surroundings/gotls", "."),
+    "etcd35": ("tests/clusters/go35", "."),
     "etcd36": ("tests/clusters/go36", "."),
     "client33": ("tests/interop/old_clients/v33", "."),
     "client350": ("tests/interop/old_clients/v350", "."),
@@ -47,7 +48,6 @@ PROGRAMS = {
 }
 # Only the nightly stage needs these, so they are not built beforehand.
 NIGHTLY = {
-    "etcd35": ("tests/clusters/go35", "."),
     "holder": ("tests/interop/go", "./holder"),
     "bystanders": ("tests/comparison/go", "."),
     "apiserver38": ("tests/clusters/apiserver38", "."),

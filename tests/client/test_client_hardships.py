@@ -15,6 +15,8 @@ import pytest
 import pyetcd
 from pyetcd.client.txn import get, put, when
 from tests.client.client_harness import PATIENCE, FaultyEndpoint, backed_up, sibling_of
+from tests.go_programs import go_program
+from tests.interop.servers import RealEtcd
 from tests.support.waiting import until
 
 SEED = int(os.environ.get("HARDSHIP_SEED", "1"))
@@ -25,13 +27,19 @@ CONTENDERS = 4
 
 
 @pytest.fixture
-def guarded(server, connect, tmp_path):
+def guarded(request, server, connect, tmp_path):
     """A server with the user `app`. The asyncio client meets JWTs that last 2 s, the other simple tokens."""
     secret = tmp_path / "secret"
     secret.write_text("s" * 32)
     is_blocking = isinstance(connect("never-dialed.test:1"), pyetcd.Client)
     token = "simple" if is_blocking else f"jwt,sign-method=HS256,priv-key={secret},ttl=2s"
-    with closing(sibling_of(server, tmp_path, auth_token=token, auth_token_ttl=1)) as started:
+    flags = {**server.flags, "auth_token": token, "auth_token_ttl": 1}
+    if request.node.callspec.params["server"] == "etcd3.5":
+        # PyPI has 3.5.1, which panics if a connection breaks during a transaction that only reads.
+        started = RealEtcd(go_program("etcd35"), tmp_path, **flags)
+    else:
+        started = sibling_of(server, tmp_path, **flags)
+    with closing(started):
         with pyetcd.connect(started.client_url, timeout=PATIENCE) as client:
             for name in ("root", "app"):
                 client.auth.add_user(name, "pw")
