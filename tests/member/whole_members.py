@@ -352,3 +352,8 @@ async def three_members(directory: Path, **settings: Any) -> AsyncIterator[Three
         three = Three(voters)
         await three.leader()
         yield three
+
+
+async def until_log_is_released(leader: Member) -> None:
+    """Wait until the leader trims its log again, which it keeps for a while after a snapshot."""
+    await until_async(lambda: not leader.retention._in_flight_bytes())

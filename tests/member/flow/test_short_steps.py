@@ -23,7 +23,17 @@ from pyetcd.member.replication import snapshot_out
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest
 from tests.member.loop_steps import LEASE, Steps, fill, key
 from tests.member.member_seams import LaterAppender, Network, UnsyncedFiles
-from tests.member.whole_members import ask, configured, leading, learner_of, level, put, running, serving
+from tests.member.whole_members import (
+    ask,
+    configured,
+    leading,
+    learner_of,
+    level,
+    put,
+    running,
+    serving,
+    until_log_is_released,
+)
 from tests.support.counted_work import TickingLoop
 
 KEYS = int(os.environ.get("STEPS_KEYS", "40000"))
@@ -167,6 +177,7 @@ def test_the_arrival_of_a_snapshot(
                         await check(steps)
                         assert learner.store.key_count == KEYS + 1
                         assert await learner.upkeep.hash_kv(0) == await leader.upkeep.hash_kv(0)
+                        await until_log_is_released(leader)
                         network.is_open = False
                         await fall_behind(leader)
                         network.is_open = True

@@ -25,6 +25,7 @@ from tests.member.whole_members import (
     put,
     running,
     until,
+    until_log_is_released,
 )
 
 KEYS = 900  # more than are read in one slice
@@ -80,6 +81,7 @@ async def fall_behind(network: Network, leader: Member, other: Member) -> None:
     """Let the other one miss so much that it needs a snapshot; it hears of nothing yet."""
     network.is_open = False
     network.snapshots = 0  # the one it began with does not count
+    await until_log_is_released(leader)
     await write(leader, BEHIND)
     assert leader.consensus._storage.first_index() > other.consensus._storage.last_index() + 1
 
