@@ -147,6 +147,7 @@ NO_METRICS = {  # fixtures, a folder, and options of .proto files
     "etcd_version_field",
     "etcd_version_msg",
     "etcd_async_client",
+    "etcd_cluster_factory",
     "etcd_factory",
     "etcd_client",
     "etcd_cluster",

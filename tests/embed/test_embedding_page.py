@@ -16,12 +16,15 @@ PROGRAMS = [example for example in EXAMPLES if example not in TESTS]
 # A stall of the test machine must not fail an example. It can outlast a timeout, or cause an election that
 # interrupts a put.
 PATIENT = """
-import contextlib, functools, pyetcd, pyetcd.embed
+import functools, pyetcd, pyetcd.embed
 
 def patient_put(*arguments, put=pyetcd.Client.put, **options):
     for _ in range(3):
-        with contextlib.suppress(pyetcd.OutcomeUnknown):
+        try:
             return put(*arguments, timeout=60, **options)
+        except pyetcd.OutcomeUnknown as error:
+            if "the test has lost the answer" in str(error):
+                raise
     raise AssertionError("the put was never confirmed")
 
 pyetcd.Client.put = patient_put

@@ -88,7 +88,7 @@ def test_each_change_meets_all_tests(tmp_path: Path) -> None:
     calls = run(tmp_path, ".ci/run")[1]
     assert {"make test", "make test-native", "make test-all ARGS=--costs=build/ci/costs.txt"} <= set(calls)
     plan = subprocess.check_output(["make", "--dry-run", "test-all", "ARGS="], cwd=ROOT, text=True)
-    assert re.search(r"-m pytest -n \d+ --dist \w+ *$", plan), "nothing selects among the tests"
+    assert re.search(r"-m pytest -n \d+ --dist \w+ *$", plan, re.MULTILINE), "nothing selects among the tests"
 
 
 def test_a_part_runs_alone(tmp_path: Path) -> None:

@@ -26,7 +26,7 @@ def test_our_programs_are_installed_last(runs, builds, tmp_path):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
-    for name in ("scripts/setup", "requirements.lock"):
+    for name in ("scripts/setup", "scripts/with-sccache", "requirements.lock"):
         shutil.copy2(ROOT / name, tmp_path / name)
     for option in runs:
         subprocess.run([tmp_path / "scripts/setup", option], check=True, capture_output=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from pathlib import Path
-from unittest import mock
 
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
@@ -147,16 +146,17 @@ async def removal_that_an_addition_overtakes(stage: Stage) -> None:
     leader = await stage.leader()
     [follower] = stage.others(leader)
     await asyncio.sleep(6.0)
-    writes, on_its_way = leader.member.writes, []
-    with mock.patch.object(leader.member.peers, "_forward", on_its_way.append):
-        request = MemberRemoveRequest(ID=follower.member.id)
-        removal = asyncio.create_task(
-            failure_of(stage.ask(follower, MEMBERS + "Remove", request, MemberRemoveResponse))
-        )
-        await stage.until(lambda: bool(on_its_way), "the removal is not forwarded")
+    peers, on_its_way = leader.member.peers, []
+    forward, peers._forward = peers._forward, on_its_way.append
+    request = MemberRemoveRequest(ID=follower.member.id)
+    removal = asyncio.create_task(
+        failure_of(stage.ask(follower, MEMBERS + "Remove", request, MemberRemoveResponse))
+    )
+    await stage.until(lambda: bool(on_its_way), "the removal is not forwarded")
+    peers._forward = forward
     await added(stage, leader, stage.cluster.pool[2], is_learner=False)
     with suppress(ProposalDropped):
-        writes.forward(on_its_way[0])
+        forward(on_its_way[0])
     assert "request timed out" in await removal
     await stage.put(leader, b"key")
 

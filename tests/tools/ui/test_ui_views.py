@@ -447,7 +447,8 @@ def test_leases_shows_holders_and_revokes(tab: Tab, root: Client) -> None:
 
 
 def test_space_ranks_prefixes_and_leads_to_them(tab: Tab, root: Client) -> None:
-    root.compact(root.put("large/files/a", "x" * 50_000).revision)
+    root.compact(root.put("large/files/a", "x" * 50_000).revision, physical=True)
+    root.maintenance.defragment()  # or the free pages of earlier tests would take the most
     for _ in range(11):
         root.put("busy/counter", "x" * 20_000)
     tab.visit("space")
